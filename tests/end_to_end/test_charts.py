@@ -142,6 +142,10 @@ def test_lifecycle_equals_that_of_plain_helm(shop: Shop) -> None:
     assert not plain.install_with_helm(2, fail="pre-upgrade")
     failed = shop.run("apply", charts=[shop.build_entry(2, fail="pre-upgrade")])
     assert (failed.ok, FAILURE_LOG in failed.errors, password in failed.errors + failed.output) == (False, True, False)
+    assert FAILURE_LOG in shop.lab.fairlead("cluster", "hook-logs").output
+    for command in ("status", "events"):
+        shown = shop.lab.fairlead(command, "--output=json").output
+        assert (FAILURE_LOG in shown, "fairlead cluster hook-logs" in shown) == (False, True)
     assert shop.observe() == plain.observe()
     assert shop.list_history() == [("shop-1.0.0", "deployed"), ("shop-2.0.0", "failed")]
     good_revision = str(shop.plan(charts=[shop.build_entry(1)])["base_revision"] - 1)

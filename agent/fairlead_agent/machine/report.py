@@ -49,6 +49,7 @@ from fairlead_wire.protocol.assignment import (
 )
 from fairlead_wire.protocol.conditions import observe_condition
 from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
+from fairlead_wire.protocol.hook_logs import separate_hook_log
 from fairlead_wire.protocol.task import ProbeKind, TaskKind, TaskSpec, TaskState
 
 # Container creations and file writes that fail this often are reported as failed. They are still retried.
@@ -377,7 +378,8 @@ def _observe_object(view: View, spec: ObjectSpec, has_apiserver: bool) -> Observ
     applied_state = TaskState.UNHEALTHY if state.reason else TaskState.HEALTHY
     task_state = applied_state if state.applied else _classify_unready_object(state)
     message = state.message[:_MAX_MESSAGE_LENGTH]
-    return _build_observation(Subject.OBJECT, spec.name, spec.digest, task_state, message, reason=state.reason)
+    observation = _build_observation(Subject.OBJECT, spec.name, spec.digest, task_state, message, reason=state.reason)
+    return separate_hook_log(observation)
 
 
 def _classify_unready_object(state: ObjectState) -> TaskState:

@@ -32,6 +32,8 @@ _CONNECTION_ERROR = re.compile(
     r"apiserver is shutting down|unexpected error when reading response body"
 )
 """Matches the errors of a Helm that has lost the API server or its access. They say nothing about the chart."""
+_INFO_LINE = re.compile(r"^level=INFO .*", re.MULTILINE)
+"""Matches the lines in which Helm copies the log of a hook that has `helm.sh/hook-output-log-policy`."""
 _CHART_ERROR = re.compile(r"(failed calling|admission|conversion) webhook .*|execution error at .*")
 """Matches the rest of an error that a webhook or a template has caused, and that can look like a connection error."""
 
@@ -166,6 +168,7 @@ def is_connection_error(error: str) -> bool:
 
 def _extract_error(log: str) -> str:
     """Return Helm's final error in one line, without the warnings before it."""
+    log = _INFO_LINE.sub("", log)
     error = re.split(r"^Error: (?:(?:INSTALLATION|UPGRADE) FAILED: )?", log, maxsplit=1, flags=re.MULTILINE)[-1]
     return " ".join(error.partition("\nUse --debug")[0].split())
 

@@ -1,21 +1,24 @@
 """Follows the pods of a release's hooks while Helm runs.
 
-Helm can delete a hook as soon as it fails, so the last lines of its log are read before that.
+Helm can delete a hook as soon as it fails, so the last lines of its log and its Secrets are read before that.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from fairlead_agent.releases.api import ApiFailure, Document, KubernetesApi, ReleaseError
+from fairlead_agent.releases.pod_secrets import PodSecrets
 from fairlead_agent.releases.records import HelmRecord, Hook
+from fairlead_agent.releases.redaction import redact
 from fairlead_agent.releases.store import ReleaseStore
 from fairlead_wire.kubernetes.helm_releases import ReleaseAction
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
+from fairlead_wire.protocol.hook_logs import format_hook_log
 
 EVENTS: Mapping[ReleaseAction, tuple[str, ...]] = {
     ReleaseAction.NONE: (),
@@ -28,6 +31,7 @@ ALL_EVENTS = tuple(event for events in EVENTS.values() for event in events)
 POLL_SECONDS = 0.5
 LOG_LINES = 20
 _MAX_LOG_BYTES = 256 << 10
+_MAX_LOG_LENGTH = 2000
 _RUNNING, _FAILED = "Running", "Failed"
 
 
@@ -43,6 +47,7 @@ class HookMonitor:
         self.record: HelmRecord | None = None
         self.hook: Hook | None = None
         self.pod = self.log = self.problem = ""
+        self._secrets = PodSecrets(api)
 
     def describe_progress(self) -> str:
         if self.hook is None:
@@ -50,13 +55,25 @@ class HookMonitor:
         problem = f" ({self.problem})" if self.problem else ""
         return f"waiting for the {self.hook.event} hook {self.hook.target.label}{problem}"
 
-    def describe_failure(self) -> str:
-        """Return the sentences to add to Helm's error, or "" if no hook has failed."""
+    def describe_failure(self, secrets: Iterable[str]) -> str:
+        """Return the text to add to Helm's error, or "" if no hook has failed. `secrets` are those of the release."""
         if self.hook is None or not self.pod:
             return ""
         if not self.log:
             return f"Pod {self.pod} has no log{f' ({self.problem})' if self.problem else ''}."
-        return f"Last log lines of pod {self.pod}:\n{self.log}"
+        if unread := self._secrets.unread_names - self._list_hook_secrets():
+            namespace, _, name = self.pod.partition("/")
+            return (
+                f"The hook's log is withheld, because Secret {min(unread)} could not be read to hide its values. "
+                f"If the pod still exists, run `kubectl logs --namespace {namespace} {name}`."
+            )
+        # The log is redacted first, because a cut could split a secret.
+        return format_hook_log(self.pod, redact(self.log, {*secrets, *self._secrets.values})[-_MAX_LOG_LENGTH:])
+
+    def _list_hook_secrets(self) -> set[str]:
+        """Return the names of the Secrets that are hooks. Helm can delete them, but its record has their values."""
+        hooks = self.record.list_hooks(*EVENTS[self._action]) if self.record else ()
+        return {hook.target.name for hook in hooks if hook.target.kind == "Secret"}
 
     async def poll_forever(self) -> None:
         while True:
@@ -83,6 +100,7 @@ class HookMonitor:
         hook = next((item for item in hooks if item.phase in (_RUNNING, _FAILED)), None)
         if hook is None or self.hook is None or hook.target != self.hook.target:
             self.pod = self.log = self.problem = ""
+            self._secrets = PodSecrets(self._api)
         self.hook = hook
 
     async def _read_log(self, pod: Document) -> None:
@@ -90,9 +108,11 @@ class HookMonitor:
         self.problem = next(_list_start_problems(pod), "")
         if not self.log:
             self.pod = f"{namespace}/{name}"
+        await self._secrets.read(pod)
         if container := _choose_container(pod):
             query = urlencode({"container": container, "tailLines": LOG_LINES, "limitBytes": _MAX_LOG_BYTES})
             if log := (await self._api.read_text(f"/api/v1/namespaces/{namespace}/pods/{name}/log?{query}")).rstrip():
+                await self._secrets.read(pod, is_refresh=log != self.log)
                 self.pod, self.log = f"{namespace}/{name}", log
 
 

@@ -5,24 +5,38 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 import yaml
+from yaml.composer import ComposerError
 
 from fairlead_agent.releases.api import ReleaseError
 from fairlead_wire.kubernetes.object_fields import get_field, get_group_and_kind, get_list
+from fairlead_wire.util.helm_yaml import RepeatedAnchors
 
 _SEPARATOR = re.compile(r"^---[ \t]*(?:#.*)?\r?$", re.MULTILINE)
 _MAX_NAMED_FIELDS = 6
 
 
 class _Loader(yaml.CSafeLoader):
-    """Reads dates and `=` as text, as Kubernetes does."""
+    """Reads dates and `=` as text, and ignores unknown tags, as Kubernetes does."""
+
+
+def _construct_untagged(loader: _Loader, node: yaml.Node) -> Any:
+    if isinstance(node, yaml.MappingNode):
+        return loader.construct_mapping(node)
+    return loader.construct_sequence(node) if isinstance(node, yaml.SequenceNode) else node.value
 
 
 for _tag in ("timestamp", "value"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _construct_untagged)
+_Loader.add_constructor(None, _construct_untagged)
+
+
+class _SlowLoader(RepeatedAnchors, _Loader):
+    """Also accepts repeated anchor names."""
 
 
 @dataclass(frozen=True)
@@ -68,10 +82,12 @@ def omit_objects(manifest: str, omitted: Sequence[ChartObject]) -> str:
 def load_yaml(text: str) -> Any:
     """Parse one YAML document. Raises `ReleaseError`, which omits the text because it can contain a password."""
     try:
-        return yaml.load(text, _Loader)  # noqa: S506 - a subclass of the safe loader
+        with suppress(ComposerError):
+            return yaml.load(text, _Loader)  # noqa: S506 - a subclass of the safe loader
+        return yaml.load(text, _SlowLoader)  # noqa: S506
     except (yaml.YAMLError, ValueError, RecursionError):
         source = re.search(r"^# Source: (.*)$", text, re.MULTILINE)
-        raise ReleaseError(f"cannot parse the YAML of {source[1] if source else 'the chart or its values'}") from None
+        raise ReleaseError(f"cannot parse the YAML of {source[1] if source else 'the chart'}") from None
 
 
 def _parse_document(text: str, default_namespace: str) -> Iterator[ChartObject]:

@@ -14,7 +14,7 @@ from fairlead_agent.releases.live_objects import HELM_MANAGER, LiveObjects
 from fairlead_agent.releases.manifests import ChartObject, describe_change, join_fields, list_changed_fields
 from fairlead_agent.releases.planning import CrdPlan, ReleasePlan, ReleasePlanner
 from fairlead_agent.releases.records import UNINSTALLED, ReleaseState
-from fairlead_agent.releases.redaction import redact
+from fairlead_agent.releases.redaction import describe_withheld_error, list_release_secrets, redact
 from fairlead_agent.releases.store import ReleaseStore
 from fairlead_wire.kubernetes.crd_changes import describe_lost_fields
 from fairlead_wire.kubernetes.helm_previews import ReleasePreview, Remark, RemarkKind
@@ -39,7 +39,7 @@ async def preview_release(api: KubernetesApi, helm: Helm, skips_install: bool) -
         crds = await planner.plan_crds()
         plan = await planner.plan_objects(command)
     except ReleaseError as error:
-        message = redact(str(error), helm.request.chart.values, ())[:_MAX_ERROR_LENGTH]
+        message = await asyncio.to_thread(_redact_error, str(error), helm)
         missing_kinds = dict.fromkeys(f"{version} {kind}" for kind, version in _MISSING_KIND.findall(message))
         if missing_kinds:  # Helm repeats a long sentence for every such object.
             message = f"the cluster does not serve these kinds yet: {join_fields(missing_kinds)}"
@@ -61,6 +61,13 @@ async def preview_release(api: KubernetesApi, helm: Helm, skips_install: bool) -
         refusals=tuple(plan.refusals),
         needs_hook_consent=plan.needs_hook_consent,
     )
+
+
+def _redact_error(error: str, helm: Helm) -> str:
+    try:
+        return redact(error, list_release_secrets(helm.request.chart.values))[:_MAX_ERROR_LENGTH]
+    except ReleaseError as problem:
+        return describe_withheld_error(problem)
 
 
 async def _list_kinds(store: ReleaseStore, state: ReleaseState) -> tuple[str, ...]:

@@ -41,6 +41,7 @@ class HelmRevision:
 class Run:
     """The latest attempt to perform a change. The first three fields are those of the `Release`.
 
+    - `message`: why the attempt failed. It can end with a hook's log, as `hook_logs` describes.
     - `base`: the number of Helm's latest revision before the attempt, or 0.
     - `is_installing`: Fairlead has started the first installation, and the release has never been deployed.
     - `deployed`: the UID of the Helm revision for each digest. A rollback returns to these.
@@ -133,6 +134,11 @@ class HelmRecord:
     @property
     def uses_server_side_apply(self) -> bool:
         return self.content.get("apply_method") == "ssa"
+
+    @property
+    def hook_events(self) -> set[str]:
+        """The events that have hooks, such as "pre-install"."""
+        return {event for entry in get_list(self.content, "hooks") for event in get_list(entry, "events")}
 
     def list_objects(self) -> list[ChartObject]:
         return parse_objects(self.manifest, str(self.content.get("namespace")))

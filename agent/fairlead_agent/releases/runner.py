@@ -24,9 +24,9 @@ from fairlead_agent.releases.decide import (
     start_run,
 )
 from fairlead_agent.releases.helm import Command, Helm, is_connection_error
-from fairlead_agent.releases.hooks import ALL_EVENTS, HookMonitor, find_running_hook
+from fairlead_agent.releases.hooks import HookMonitor, find_running_hook
 from fairlead_agent.releases.live_objects import LiveObjects
-from fairlead_agent.releases.manifests import ChartObject, omit_objects
+from fairlead_agent.releases.manifests import omit_objects
 from fairlead_agent.releases.planning import ReleasePlan, ReleasePlanner
 from fairlead_agent.releases.records import (
     DEPLOYED,
@@ -40,7 +40,7 @@ from fairlead_agent.releases.records import (
     ReleaseState,
     Run,
 )
-from fairlead_agent.releases.redaction import redact
+from fairlead_agent.releases.redaction import describe_withheld_error, list_release_secrets, redact
 from fairlead_agent.releases.store import ReleaseStore
 from fairlead_wire.kubernetes.helm_releases import Release, ReleaseAction
 from fairlead_wire.kubernetes.object_fields import get_field
@@ -48,7 +48,7 @@ from fairlead_wire.kubernetes.object_fields import get_field
 MAX_ATTEMPTS = 5
 _INTERRUPTION = "Helm was interrupted"
 HOOK_POLL_SECONDS = 2.0
-_MAX_ERROR_LENGTH, _MAX_LOG_LENGTH = 1500, 2000
+_MAX_ERROR_LENGTH = 1500
 
 
 def compute_helm_timeout(release: Release) -> int:
@@ -221,27 +221,24 @@ class ReleaseRunner:
     async def _record_failure(self, run: Run, error: str) -> None:
         # Helm leaves the revision in progress if a rollback hook or a delete hook fails.
         history = await self._store.read_history()
-        if history and not self._records:  # An error from rendering can quote a Secret that `lookup` has read.
-            with suppress(ReleaseError):
+        try:
+            if history and not self._records:  # An error from rendering can quote a Secret that `lookup` has read.
                 self._records.append(await self._store.read_record(history[-1]))
-        message = await asyncio.to_thread(self._build_failure_message, error)
+            summary, details = await asyncio.to_thread(self._describe_failure, error)
+        except ReleaseError as problem:
+            summary, details = describe_withheld_error(problem), ""
         if history and history[-1].is_in_progress:
-            await self._store.mark_failed(history[-1], message.partition("\n")[0])
-        await self._store.save_run(replace(run, phase=FAILED, message=message))
+            await self._store.mark_failed(history[-1], summary)
+        await self._store.save_run(replace(run, phase=FAILED, message=f"{summary}. {details}".rstrip()))
         if run.is_installing:  # Unlike the other commands, `helm install` does not limit the history.
             for revision in history[:-MAX_HISTORY]:
                 await self._api.delete(revision.path)
 
-    def _build_failure_message(self, error: str) -> str:
-        """Return the error with the failed hook's log. Both are redacted first, because a cut could split a secret."""
+    def _describe_failure(self, error: str) -> tuple[str, str]:
+        """Return the redacted error, and the text about the failed hook. Raises `ReleaseError` if it cannot redact."""
         records = list(self._records)
         if self._monitor is not None and self._monitor.record is not None:
             records.append(self._monitor.record)
-        objects: list[ChartObject] = []
-        for record in records:
-            with suppress(ReleaseError):
-                objects += (*record.list_objects(), *(hook.target for hook in record.list_hooks(*ALL_EVENTS)))
-        values = self._helm.request.chart.values
-        heading, _, log = (self._monitor.describe_failure() if self._monitor else "").partition("\n")
-        summary = redact(error, values, objects)[:_MAX_ERROR_LENGTH].rstrip(".")
-        return f"{summary}. {heading}\n{redact(log, values, objects)[-_MAX_LOG_LENGTH:]}".rstrip()
+        secrets = list_release_secrets(self._helm.request.chart.values, records)
+        summary = redact(error, secrets)[:_MAX_ERROR_LENGTH].rstrip(".")
+        return summary, self._monitor.describe_failure(secrets) if self._monitor else ""

@@ -1,4 +1,4 @@
-"""`fairlead cluster`: validate, plan, apply, ls, show, delete, recover, rebuild, export."""
+"""`fairlead cluster`: validate, plan, apply, ls, show, delete, recover, rebuild, export, hook-logs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
 from fairlead_cli import contexts
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, NoController
-from fairlead_cli.commands import apply, cluster_export, cluster_rebuild, plan
+from fairlead_cli.commands import apply, cluster_export, cluster_rebuild, hook_logs, plan
 from fairlead_cli.commands.restore import RECOVER_EXAMPLES, recover
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.operation import (
@@ -54,6 +54,7 @@ app.command("apply", epilog=apply.EXAMPLES)(apply.apply)
 app.command("recover", epilog=RECOVER_EXAMPLES)(recover)
 app.command("rebuild", epilog=cluster_rebuild.EXAMPLES)(cluster_rebuild.rebuild)
 app.command("export", epilog=cluster_export.EXAMPLES)(cluster_export.export)
+app.command("hook-logs", epilog=hook_logs.EXAMPLES)(hook_logs.hook_logs)
 
 
 @app.command(

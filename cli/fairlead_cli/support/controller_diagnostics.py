@@ -91,6 +91,8 @@ async def _collect_versions(client: Client, diagnostics: Diagnostics) -> None:
 def _collect_cluster(cluster: clusters_pb2.Cluster, diagnostics: Diagnostics) -> None:
     """Collect a cluster's status and spec."""
     document = diagnostics.documents[f"{cluster.name}.json"] = to_plain(cluster)
+    for release in document["releases"]:  # A controller of 0.4.0 sends the log of a failed hook.
+        release["log_lines"] = []
     if len(cluster.components) > MAX_COMPONENTS:
         document["components"] = sorted(
             document["components"], key=lambda component: component["state"] in _HEALTHY_STATES

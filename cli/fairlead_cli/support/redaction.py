@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from fairlead_cli.support.secret_patterns import find_secrets, is_harmless, is_secret_name
+from fairlead_wire.protocol.hook_logs import remove_hook_log
 
 REMOVED = "[removed]"
 _SAFE_VARIABLES = re.compile(r"PATH|HOME|LANG|TZ|GO[A-Z]{2,8}|NODE_NAME|(?i:(https?|no)_proxy)")
@@ -68,7 +69,7 @@ class Redactor:
             return self._redact_secret(str(value))
         if (setting := _SETTING.fullmatch(str(value))) and is_secret_name(setting[1]):
             return f"{setting[1]}={self._redact_secret(setting[2])}"
-        return self.redact_text(str(value), learn=True)
+        return self.redact_text(remove_hook_log(str(value)), learn=True)
 
     def _redact_entry(self, mapping: Mapping[Any, Any], key: Any, is_secret: bool) -> Any:
         """Redact the value of one mapping key, recognizing name/value pairs and Docker's `Env` list."""

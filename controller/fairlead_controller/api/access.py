@@ -24,6 +24,8 @@ ADMINS = frozenset({Role.ADMIN})
 OPERATORS = ADMINS | {Role.OPERATOR}
 VIEWERS = OPERATORS | {Role.VIEWER}
 ALL_ROLES = VIEWERS | AGENTS
+LOG_READERS = OPERATORS
+"""The roles that can read the logs of containers, and therefore excerpts of them."""
 
 
 class ClusterScope(Enum):
@@ -74,6 +76,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "ListRevisions": AccessRule(VIEWERS, NAMED),
         "GetRevision": AccessRule(VIEWERS, NAMED),
         "ExportCluster": AccessRule(ADMINS, NAMED, event="cluster-exported", allows_sso=False),
+        "GetHookLogs": AccessRule(LOG_READERS, NAMED, sensitive=True),
     },
     "fairlead.api.v1.OperationService": {
         "GetOperation": AccessRule(VIEWERS, NAMED),

@@ -39,6 +39,7 @@ from fairlead_wire.protocol.assignment_messages import encode_update
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
+from fairlead_wire.protocol.hook_logs import separate_hook_log
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.util.backoff import compute_reconnect_spread
@@ -349,7 +350,7 @@ def _decode_observations(messages: Iterable[pb.Observation]) -> Iterator[Observa
     """Decode observation messages, skipping those with a state or subject that only a newer agent knows."""
     for message in messages:
         try:
-            yield _decode_observation(message)
+            yield separate_hook_log(_decode_observation(message))
         except ValueError:
             _log.warning("ignoring a status report with an unknown state or subject", subject=message.name[:80])
 
@@ -372,4 +373,5 @@ def _decode_observation(message: pb.Observation) -> Observation:
         ObservationReason(message.reason),
         tuple(from_message(snapshot, Snapshot) for snapshot in message.snapshots) if message.snapshots else (),
         message.expires_at if 0 < message.expires_at <= _MAX_EXPIRY else 0,
+        message.log,
     )

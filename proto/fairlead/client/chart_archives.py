@@ -28,6 +28,7 @@ from fairlead_wire.kubernetes import helm_charts
 from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX
 from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
 from fairlead_wire.util.atomic_files import write_private
+from fairlead_wire.util.helm_yaml import RepeatedAnchors
 from fairlead_wire.util.text_files import read_text
 
 CACHE_DAYS = 90
@@ -75,10 +76,14 @@ def _read_values(entry: ChartEntry, path: Path) -> str:
     return text
 
 
+class _ValuesLoader(RepeatedAnchors, yaml.CSafeLoader):
+    """Parses a values file as the agent does."""
+
+
 def _find_yaml_problem(text: str) -> str:
     """Return what is wrong with a values file. The text itself is omitted, because it can contain a password."""
     try:
-        documents = list(yaml.compose_all(text, yaml.SafeLoader))
+        documents = list(yaml.compose_all(text, _ValuesLoader))
     except yaml.MarkedYAMLError as error:
         return f"has invalid YAML in line {error.problem_mark.line + 1 if error.problem_mark else 1}"
     except (yaml.YAMLError, RecursionError):

@@ -146,6 +146,8 @@ class ClusterService(Service[Way]):
     export_cluster = Call("ExportCluster", clusters_pb2.ExportClusterRequest, clusters_pb2.ExportClusterResponse)
     """Returns the latest spec with its files, and the CAs with their private keys. For the data, use
     `ExportSnapshot`."""
+    get_hook_logs = Call("GetHookLogs", clusters_pb2.GetHookLogsRequest, clusters_pb2.GetHookLogsResponse)
+    """Returns the last log lines of the failed hooks of a cluster's Helm releases."""
 
 
 class DockerService(Service[Way]):
@@ -446,7 +448,8 @@ class OperationService(Service[Way]):
     watch_operation = Stream(
         "WatchOperation", operations_pb2.WatchOperationRequest, operations_pb2.WatchOperationResponse
     )
-    """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+    """Streams the current state of an operation, then an update after each change, until the operation finishes. If a
+    Helm hook has failed, the error ends with the hook's log for operators and admins."""
     get_activities = Call("GetActivities", operations_pb2.GetActivitiesRequest, operations_pb2.GetActivitiesResponse)
     """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation."""
 

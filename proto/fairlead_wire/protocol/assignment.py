@@ -312,6 +312,7 @@ class Observation:
     `observed_ms` is Unix time in milliseconds by the agent's clock. `message` is for users, and `reason` for programs.
     `snapshots` has the result of a completed action. The controller does not store it, and agents resend it.
     `expires_at` is the Unix time at which a certificate file expires, or 0 if that is unknown.
+    `log` is the end of a failed Helm hook's log. It can contain passwords, so the controller never stores it.
     """
 
     subject: Subject
@@ -325,6 +326,7 @@ class Observation:
     reason: ObservationReason = ObservationReason.UNSPECIFIED
     snapshots: tuple[Snapshot, ...] = ()
     expires_at: int = 0
+    log: str = field(default="", repr=False)
 
     @property
     def identity(self) -> tuple[Subject, str]:
@@ -348,6 +350,7 @@ class Observation:
             self.reason,
             self.snapshots,
             self.expires_at,
+            self.log,
         )
 
 

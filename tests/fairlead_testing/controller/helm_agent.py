@@ -29,6 +29,7 @@ class Outcome:
     state: TaskState
     message: str = ""
     reason: ObservationReason = ObservationReason.UNSPECIFIED
+    log: str = ""
 
 
 @dataclass

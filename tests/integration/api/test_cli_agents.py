@@ -33,6 +33,7 @@ from fairlead_testing.controller.fleet_server import IMAGE, FleetServer
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.security.identity import Role
 
 pytestmark = pytest.mark.slow
 
@@ -134,6 +135,10 @@ def test_broken_image_stops_at_the_canary(fairlead: Run, beside: ThreadedServer,
     assert f"log of {AMD.image_id}" in result.out
     assert (canary.docker.list_running_agents(), other.fetched) == ([OLD_ID], [])
     assert [event.node for event in beside.server.events(kind)] == ["a"]
+    beside.context("viewer", Role.VIEWER)
+    for options, has_log in (((), True), (("--context", "viewer"), False)):
+        [node, _] = json.loads(fairlead(*options, "agents", "status", "-o", "json").out)["nodes"]
+        assert bool(node["log"]) == has_log
 
 
 def test_upgrade_resumes_after_a_restart_and_cancel_stops_it_after_the_wave(

@@ -1,5 +1,6 @@
 """The Helm releases of `spec.charts` in plans, status, events and exports, with a fake agent."""
 
+import gzip
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -9,14 +10,17 @@ import yaml
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client import source
+from fairlead.client.clients import Client
 from fairlead_controller.api.views import release_status
 from fairlead_controller.web.html import load_macros
 from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.controller.helm_agent import Outcome, pack_chart, run_helm_agent
 from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
+from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.helm_previews import ReleasePreview, Remark, RemarkKind
 from fairlead_wire.kubernetes.helm_releases import ReleaseAction
-from fairlead_wire.protocol.assignment import ObservationReason, RemovalKind
+from fairlead_wire.protocol.assignment import Observation, ObservationReason, RemovalKind, Subject
+from fairlead_wire.protocol.hook_logs import separate_hook_log
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import Role
@@ -26,6 +30,7 @@ pytestmark = pytest.mark.slow
 DB, WEB = "shop/db", "shop/web"
 APPLY, PLAN = ("apply", "-f", "cluster.yaml"), ("plan", "-f", "cluster.yaml")
 UNDO = ("rollout", "undo", "lab", "--yes")
+HOOK_LOGS = ("cluster", "hook-logs")
 ENTRY = "{name: db, namespace: shop, chart: db.tgz, valuesFiles: [values.yaml], timeout: 3m}"
 PASSWORD = "correct-horse-battery"
 FORGED, LAST_LINE = "==> Cluster lab is ready", "<b>no table</b> \x1b[2J `rm -rf /`"
@@ -118,7 +123,6 @@ def test_failed_hook_fails_apply_and_is_the_only_concern(failed_upgrade, query):
     [concern] = cluster["concerns"]
     assert (cluster["state"].lower(), concern["subject"]) == ("degraded", f"release {DB}")
     assert all(command in concern["cure"] for command in ("fairlead apply -f", "fairlead rollout undo lab"))
-    assert len(cluster["releases"][0]["log_lines"]) == 3
     for name in ("lab", DB):
         explanation = query("why", name)[0]
         assert explanation["cure"] == concern["cure"]
@@ -126,12 +130,52 @@ def test_failed_hook_fails_apply_and_is_the_only_concern(failed_upgrade, query):
 
 
 def test_log_of_a_hook_cannot_pass_for_the_output_of_a_command(failed_upgrade, fairlead):
-    commands = (("status",), ("why",), ("events",), ("cluster", "show", "lab"))
-    for result in (failed_upgrade, *(fairlead(*command) for command in commands)):
+    for result in (failed_upgrade, fairlead(*HOOK_LOGS)):
         text = result.out + result.err
         assert "no table" in text
         assert "\x1b" not in text
         assert all(line.lstrip().startswith("| ") for line in text.splitlines() if FORGED in line)
+
+
+def test_log_of_a_hook_is_in_no_status_event_bundle_or_stored_report(beside, failed_upgrade, fairlead, caplog):
+    assert "no table" in failed_upgrade.err
+    assert "no table" in fairlead(*HOOK_LOGS).out
+    for command in (("status",), ("why",), ("events",), ("cluster", "show", "lab"), ("rollout", "status", "lab")):
+        text = fairlead(*command, "-o", "json").out
+        assert ("no table" in text, "fairlead cluster hook-logs" in text) == (False, True), command
+    audit = fairlead("audit", "ls", "-o", "json").out
+    assert "GetHookLogs" in audit
+    assert fairlead("support", "--out", "bundle.tar.gz", "--max-nodes", "0").code == 0
+    bundle = gzip.decompress(Path("bundle.tar.gz").read_bytes()).decode()
+    assert "job migrate failed" in bundle
+    assert "no table" not in audit + bundle + caplog.text
+    assert "no table" not in fairlead("metrics", "show").out
+    [node] = beside.server.store.now(lambda stored: stored.nodes.all())
+    reports = beside.server.store.now(lambda stored: stored.observations.list_for_node(node.id))
+    text = " ".join(report.message + report.log for report in reports)
+    assert ("job migrate failed" in text, "no table" in text) == (True, False)
+
+
+@pytest.mark.parametrize(("role", "can_read"), [(Role.VIEWER, False), (Role.OPERATOR, True)])
+def test_only_roles_that_can_read_logs_get_the_log_of_a_hook(beside, failed_upgrade, fairlead, role, can_read):
+    beside.context("other", role)
+    result = fairlead("--context", "other", *HOOK_LOGS)
+    assert (result.code == 0, "no table" in result.out + result.err) == (can_read, can_read)
+    with Client("other") as client, pytest.raises(FairleadError) as raised:
+        client.wait(client.operations.list_operations().operations[0])
+    assert ("no table" in str(raised.value), "hook-logs" in str(raised.value)) == (can_read, not can_read)
+
+
+def test_log_from_a_current_agent_is_shown_until_the_release_changes(installed, fairlead, query):
+    write_spec(ENTRY, version="2.0.0")
+    report = separate_hook_log(Observation(Subject.OBJECT, DB, message=FAILED.message))
+    installed.outcomes[DB] = Outcome(TaskState.FAILED, report.message, log=report.log)
+    fairlead(*APPLY).expect_error("no table")
+    [log] = query(*HOOK_LOGS, "lab")["logs"]
+    assert (log["release"], log["pod"], len(log["lines"])) == (DB, "shop/m", 3)
+    installed.outcomes = {}
+    assert fairlead(*APPLY).code == 0
+    assert query(*HOOK_LOGS) == {"logs": []}
 
 
 def test_dashboard_quotes_the_log_of_a_hook():

@@ -107,11 +107,11 @@ def test_role_table_lists_exactly_all_methods() -> None:
 def test_each_role_may_call_expected_methods(method: str) -> None:
     name = method.rpartition("/")[2]
     viewer_allowed = name in {*SELF_SERVICE_METHODS, "ReissueCertificate"} or (
-        name.startswith(READ_PREFIXES) and name not in {"ListTokens", "GetFleetCa", *ADMIN_READS}
+        name.startswith(READ_PREFIXES) and name not in {"ListTokens", "GetHookLogs", "GetFleetCa", *ADMIN_READS}
     )
     assert (Role.VIEWER in ROLES[method]) == viewer_allowed
     assert (Role.OPERATOR in ROLES[method]) == (
-        viewer_allowed or name in OPERATOR_READS | OPERATOR_WRITES | {"ListTokens"}
+        viewer_allowed or name in OPERATOR_READS | OPERATOR_WRITES | {"ListTokens", "GetHookLogs"}
     )
     assert (Role.ADMIN in ROLES[method]) == (name not in ENROLLMENT_METHODS)
     assert Role.AGENT not in ROLES[method]

@@ -24,6 +24,7 @@ def test_every_field_of_an_observation_is_decoded():
         ObservationReason.ROLLED_BACK,
         (snapshot,),
         4,
+        "log",
     )
     assert all(getattr(observation, field.name) != field.default for field in fields(Observation))
     assert _decode_observation(to_message(observation, session_pb2.Observation)) == observation

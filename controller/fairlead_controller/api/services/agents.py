@@ -8,6 +8,7 @@ from typing import Any
 
 from fairlead.api.v1 import agents_pb2, agents_pb2_grpc
 from fairlead_controller.activities import check_effects
+from fairlead_controller.api.access import LOG_READERS, get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.mutations import commit_change, record_event
 from fairlead_controller.api.resource_names import (
@@ -165,7 +166,7 @@ def _build_message(upgrade: AgentUpgrade) -> agents_pb2.AgentUpgrade:
                 wave=node.wave,
                 reason=node.reason,
                 message=node.message,
-                log=node.log,
+                log=node.log if get_caller().role in LOG_READERS else "",
                 image_id=node.image_id,
             )
             for node in sorted(upgrade.nodes, key=lambda node: (not node.wave, node.wave, node.name))

@@ -33,6 +33,7 @@ from fairlead_controller.api.resource_names import (
 from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views import move_details, revisions
 from fairlead_controller.api.views.cluster_status import load_cluster_view
+from fairlead_controller.api.views.hook_logs import load_hook_logs
 from fairlead_controller.api.views.messages import build_move_message
 from fairlead_controller.backups.policy.schedule import list_schedule_impacts
 from fairlead_controller.model.cluster_state import Cluster
@@ -122,6 +123,13 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         """Return a cluster's status, spec and components."""
         cluster = await self._require_cluster(parse_resource_name(CLUSTERS, request.name))
         return clusters_pb2.GetClusterResponse(cluster=await self._build_cluster_message(cluster))
+
+    async def GetHookLogs(
+        self, request: clusters_pb2.GetHookLogsRequest, context: Any
+    ) -> clusters_pb2.GetHookLogsResponse:
+        """Return the last log lines of the failed hooks of a cluster's Helm releases."""
+        cluster = await self._require_cluster(parse_resource_name(CLUSTERS, request.cluster, "cluster"))
+        return clusters_pb2.GetHookLogsResponse(logs=await load_hook_logs(self._deps, cluster))
 
     async def ListClusters(
         self, request: clusters_pb2.ListClustersRequest, context: Any

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from fairlead.api.v1 import operations_pb2, operations_pb2_grpc
-from fairlead_controller.api.access import get_caller
+from fairlead_controller.api.access import LOG_READERS, get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import (
     build_page_token_error,
@@ -17,6 +17,7 @@ from fairlead_controller.api.pagination import (
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
 from fairlead_controller.api.views.activities import load_activity_messages
 from fairlead_controller.api.views.assessment import find_rolling_operation
+from fairlead_controller.api.views.hook_logs import add_hook_log
 from fairlead_controller.api.views.messages import build_operation_message
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
 from fairlead_controller.model.cluster_state import Cluster
@@ -67,7 +68,10 @@ class OperationService(operations_pb2_grpc.OperationServiceServicer):
     async def WatchOperation(
         self, request: operations_pb2.WatchOperationRequest, context: Any
     ) -> AsyncIterator[operations_pb2.WatchOperationResponse]:
-        """Stream an operation's state after each change, until the operation finishes."""
+        """Stream an operation's state after each change, until the operation finishes.
+
+        Only this method adds a hook's log to the error, because support bundles contain the results of the others.
+        """
         operation_id = parse_resource_name(OPERATIONS, request.name)
         feed = self._deps.feed
         topic = f"operation/{operation_id}"
@@ -76,6 +80,8 @@ class OperationService(operations_pb2_grpc.OperationServiceServicer):
             version = feed.get_version(topic)
             operation = await self._require_operation(operation_id)
             message = await load_operation_message(self._deps, operation)
+            if get_caller().role in LOG_READERS:
+                message.error = await add_hook_log(self._deps, operation.cluster, message.error)
             if message != last_sent:
                 yield operations_pb2.WatchOperationResponse(operation=message)
             if operation.state is not OperationState.RUNNING:

@@ -37,6 +37,7 @@ from fairlead_controller.plan.status.node_steps import (
 from fairlead_controller.plan.status.pod_startup import SUBJECTS, describe_blocking_condition, find_startup_blockers
 from fairlead_controller.plan.status.releases import awaits_user, compute_release_statuses
 from fairlead_wire.display.log_excerpts import shorten_excerpt
+from fairlead_wire.protocol.hook_logs import has_hook_log
 from fairlead_wire.protocol.task import TaskState
 
 
@@ -149,7 +150,7 @@ def _add_blocking_condition(state: ClusterState, progress: Progress) -> Progress
         return progress
 
     def explain(message: str) -> str:
-        if not message or "\n" in message:  # a pod with a log excerpt has been scheduled
+        if not message or has_hook_log(message):  # a pod with a log has been scheduled
             return message
         return f"{message.rstrip('.')}. {condition}"
 

@@ -11,7 +11,7 @@ from fairlead_controller.plan.observations import ObservedStatus, get_object_sta
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.status.addon_health import can_query_apiserver, rank_severity
 from fairlead_wire.kubernetes.helm_releases import KIND, is_release
-from fairlead_wire.protocol.assignment import ObservationReason
+from fairlead_wire.protocol.assignment import ObservationReason, Subject
 from fairlead_wire.protocol.task import TaskState
 
 _NO_REPORT = ObservedStatus(TaskState.PENDING, "waiting for a control plane node that can run Helm")
@@ -36,6 +36,18 @@ def compute_release_statuses(state: ClusterState) -> Mapping[str, ObservedStatus
         for key, statuses in reports.items()
         if statuses or not releases[key].is_removal or releases[key].revision == state.cluster.revision
     }
+
+
+def find_hook_logs(state: ClusterState) -> dict[str, str]:
+    """Return the `Observation.log` of each release whose assigned change has failed in a hook, by "NAMESPACE/NAME"."""
+    logs = {}
+    for node_diff in compute_cluster_diff(state).staying:
+        observed = state.get_observations(node_diff.node.id)
+        for spec in (spec for spec in node_diff.desired.objects if is_release(spec.name)):
+            report = observed.get((Subject.OBJECT, spec.name))
+            if report is not None and report.log and report.hash == spec.digest:
+                logs[spec.name.removeprefix(f"{KIND}/")] = report.log
+    return logs
 
 
 def awaits_user(status: ObservedStatus) -> bool:

@@ -1,6 +1,7 @@
 """Stores the agents' latest observations, so that a restarted controller knows the state of its nodes.
 
 Reason codes are not stored. They only refine advice about connected nodes, and agents resend them in every session.
+The logs of hooks are not stored either, because they can contain passwords.
 """
 
 from __future__ import annotations

@@ -249,6 +249,7 @@ class Observation(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_FIELD_NUMBER: _builtins.int
+    LOG_FIELD_NUMBER: _builtins.int
     subject: Global___Subject.ValueType
     """The type of the subject."""
     name: _builtins.str
@@ -271,6 +272,10 @@ class Observation(_message.Message):
     """The cause of the state, if a code applies."""
     expires_at: _builtins.int
     """For a certificate file, its expiry in seconds since the Unix epoch. 0 if the file is missing or unreadable."""
+    log: _builtins.str
+    """For a Helm release whose hook failed, a heading and the last lines of the hook's log. It can contain passwords.
+    Agents of 0.4.0 send this text at the end of `message`.
+    """
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[_snapshots_pb2.Snapshot]:
         """The snapshot that a completed action created. For an inspection of etcd data, only the revision is set."""
@@ -289,10 +294,11 @@ class Observation(_message.Message):
         reason: Global___ObservationReason.ValueType = ...,
         snapshots: _abc.Iterable[_snapshots_pb2.Snapshot] | None = ...,
         expires_at: _builtins.int = ...,
+        log: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at", b"expires_at", "hash", b"hash", "message", b"message", "name", b"name", "observed_ms", b"observed_ms", "reason", b"reason", "restarts", b"restarts", "sequence", b"sequence", "snapshots", b"snapshots", "state", b"state", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at", b"expires_at", "hash", b"hash", "log", b"log", "message", b"message", "name", b"name", "observed_ms", b"observed_ms", "reason", b"reason", "restarts", b"restarts", "sequence", b"sequence", "snapshots", b"snapshots", "state", b"state", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -124,7 +124,7 @@ class NodeUpgrade(_message.Message):
     message: _builtins.str
     """The current step, or why the node was skipped or failed."""
     log: _builtins.str
-    """The last log lines of the new agent, if it failed."""
+    """The last log lines of the new agent, if it failed. Empty for viewers."""
     image_id: _builtins.str
     """Docker's ID of the image that the agent last reported. Empty if the agent has not reported one."""
     def __init__(

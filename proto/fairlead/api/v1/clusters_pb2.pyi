@@ -288,7 +288,7 @@ class ReleaseStatus(_message.Message):
     """A one-line explanation of the state. Can be empty."""
     @_builtins.property
     def log_lines(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The lines that follow `message`, such as the last log lines of a failed hook."""
+        """The lines that follow `message`. They do not include the log of a failed hook, which `GetHookLogs` returns."""
 
     def __init__(
         self,
@@ -1761,3 +1761,81 @@ class ExportClusterResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ExportClusterResponse: _TypeAlias = ExportClusterResponse  # noqa: Y015
+
+@_typing.final
+class GetHookLogsRequest(_message.Message):
+    """Request message for `ClusterService.GetHookLogs`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_FIELD_NUMBER: _builtins.int
+    cluster: _builtins.str
+    """The resource name of the cluster, in the format `clusters/NAME`."""
+    def __init__(
+        self,
+        *,
+        cluster: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetHookLogsRequest: _TypeAlias = GetHookLogsRequest  # noqa: Y015
+
+@_typing.final
+class HookLog(_message.Message):
+    """The end of the log of a failed Helm hook. Known passwords are hidden, but it can contain others."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RELEASE_FIELD_NUMBER: _builtins.int
+    POD_FIELD_NUMBER: _builtins.int
+    LINES_FIELD_NUMBER: _builtins.int
+    release: _builtins.str
+    """The release, in the format `NAMESPACE/NAME`."""
+    pod: _builtins.str
+    """The hook's pod, in the format `NAMESPACE/NAME`. Helm may have deleted it."""
+    @_builtins.property
+    def lines(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The last lines of the log, with control characters escaped."""
+
+    def __init__(
+        self,
+        *,
+        release: _builtins.str = ...,
+        pod: _builtins.str = ...,
+        lines: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines", "pod", b"pod", "release", b"release"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HookLog: _TypeAlias = HookLog  # noqa: Y015
+
+@_typing.final
+class GetHookLogsResponse(_message.Message):
+    """Response message for `ClusterService.GetHookLogs`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LOGS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def logs(self) -> _containers.RepeatedCompositeFieldContainer[Global___HookLog]:
+        """One log for each release whose latest change failed in a hook."""
+
+    def __init__(
+        self,
+        *,
+        logs: _abc.Iterable[Global___HookLog] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["logs", b"logs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetHookLogsResponse: _TypeAlias = GetHookLogsResponse  # noqa: Y015

@@ -95,6 +95,11 @@ class ClusterServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ExportClusterRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ExportClusterResponse.FromString,
                 _registered_method=True)
+        self.GetHookLogs = channel.unary_unary(
+                '/fairlead.api.v1.ClusterService/GetHookLogs',
+                request_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetHookLogsRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetHookLogsResponse.FromString,
+                _registered_method=True)
 
 
 class ClusterServiceServicer:
@@ -186,6 +191,13 @@ class ClusterServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetHookLogs(self, request, context):
+        """Returns the last log lines of the failed hooks of a cluster's Helm releases.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -248,6 +260,11 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.ExportCluster,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ExportClusterRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.ExportClusterResponse.SerializeToString,
+            ),
+            'GetHookLogs': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetHookLogs,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetHookLogsRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_clusters__pb2.GetHookLogsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -575,6 +592,33 @@ class ClusterService:
             '/fairlead.api.v1.ClusterService/ExportCluster',
             fairlead_dot_api_dot_v1_dot_clusters__pb2.ExportClusterRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_clusters__pb2.ExportClusterResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetHookLogs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.ClusterService/GetHookLogs',
+            fairlead_dot_api_dot_v1_dot_clusters__pb2.GetHookLogsRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_clusters__pb2.GetHookLogsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -59,6 +59,8 @@ class ClusterServiceStub:
     """Returns a revision with its spec and its diff from the previous revision."""
     ExportCluster: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.ExportClusterRequest, _clusters_pb2.ExportClusterResponse]
     """Returns the latest spec with its files, and the CAs with their private keys. For the data, use `ExportSnapshot`."""
+    GetHookLogs: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.GetHookLogsRequest, _clusters_pb2.GetHookLogsResponse]
+    """Returns the last log lines of the failed hooks of a cluster's Helm releases."""
 
 @_typing.type_check_only
 class ClusterServiceAsyncStub(ClusterServiceStub):
@@ -91,6 +93,8 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     """Returns a revision with its spec and its diff from the previous revision."""
     ExportCluster: _aio.UnaryUnaryMultiCallable[_clusters_pb2.ExportClusterRequest, _clusters_pb2.ExportClusterResponse]  # type: ignore[assignment]
     """Returns the latest spec with its files, and the CAs with their private keys. For the data, use `ExportSnapshot`."""
+    GetHookLogs: _aio.UnaryUnaryMultiCallable[_clusters_pb2.GetHookLogsRequest, _clusters_pb2.GetHookLogsResponse]  # type: ignore[assignment]
+    """Returns the last log lines of the failed hooks of a cluster's Helm releases."""
 
 class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     """Creates, updates and deletes Kubernetes clusters, and issues kubeconfig credentials."""
@@ -192,5 +196,13 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_clusters_pb2.ExportClusterResponse, _abc.Awaitable[_clusters_pb2.ExportClusterResponse]]:
         """Returns the latest spec with its files, and the CAs with their private keys. For the data, use `ExportSnapshot`."""
+
+    @_abc_1.abstractmethod
+    def GetHookLogs(
+        self,
+        request: _clusters_pb2.GetHookLogsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_clusters_pb2.GetHookLogsResponse, _abc.Awaitable[_clusters_pb2.GetHookLogsResponse]]:
+        """Returns the last log lines of the failed hooks of a cluster's Helm releases."""
 
 def add_ClusterServiceServicer_to_server(servicer: ClusterServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -77,6 +77,7 @@ class OperationServiceServicer:
 
     def WatchOperation(self, request, context):
         """Streams the current state of an operation, then an update after each change, until the operation finishes.
+        If a Helm hook has failed, the error ends with the hook's log for operators and admins.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -38,7 +38,9 @@ class OperationServiceStub:
     ListOperations: _grpc.UnaryUnaryMultiCallable[_operations_pb2.ListOperationsRequest, _operations_pb2.ListOperationsResponse]
     """Lists operations, newest first."""
     WatchOperation: _grpc.UnaryStreamMultiCallable[_operations_pb2.WatchOperationRequest, _operations_pb2.WatchOperationResponse]
-    """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+    """Streams the current state of an operation, then an update after each change, until the operation finishes.
+    If a Helm hook has failed, the error ends with the hook's log for operators and admins.
+    """
     GetActivities: _grpc.UnaryUnaryMultiCallable[_operations_pb2.GetActivitiesRequest, _operations_pb2.GetActivitiesResponse]
     """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation."""
 
@@ -52,7 +54,9 @@ class OperationServiceAsyncStub(OperationServiceStub):
     ListOperations: _aio.UnaryUnaryMultiCallable[_operations_pb2.ListOperationsRequest, _operations_pb2.ListOperationsResponse]  # type: ignore[assignment]
     """Lists operations, newest first."""
     WatchOperation: _aio.UnaryStreamMultiCallable[_operations_pb2.WatchOperationRequest, _operations_pb2.WatchOperationResponse]  # type: ignore[assignment]
-    """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+    """Streams the current state of an operation, then an update after each change, until the operation finishes.
+    If a Helm hook has failed, the error ends with the hook's log for operators and admins.
+    """
     GetActivities: _aio.UnaryUnaryMultiCallable[_operations_pb2.GetActivitiesRequest, _operations_pb2.GetActivitiesResponse]  # type: ignore[assignment]
     """Returns all unfinished work: cluster operations, volume operations, an agent upgrade and a fleet CA rotation."""
 
@@ -81,7 +85,9 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _operations_pb2.WatchOperationRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_operations_pb2.WatchOperationResponse], _abc.AsyncIterator[_operations_pb2.WatchOperationResponse]]:
-        """Streams the current state of an operation, then an update after each change, until the operation finishes."""
+        """Streams the current state of an operation, then an update after each change, until the operation finishes.
+        If a Helm hook has failed, the error ends with the hook's log for operators and admins.
+        """
 
     @_abc_1.abstractmethod
     def GetActivities(
