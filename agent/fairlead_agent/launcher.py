@@ -8,6 +8,7 @@ from typing import Any
 
 from fairlead_agent import service
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.util.pasted_secrets import hiding_pasted_secrets
 
 _PARAMETERS = {"--state": "state", "--host-root": "host_root", "--docker": "docker", "--address": "address"}
 
@@ -34,7 +35,8 @@ def run() -> int:
         else:
             from fairlead_agent.app import app
 
-            app()
+            with hiding_pasted_secrets(sys.argv[1:]):
+                app()
     except FairleadError as error:
         sys.stderr.write(f"fairlead-agent: {error}\n")
         return 1

@@ -48,7 +48,8 @@ _PEM_END = "-----END CERTIFICATE-----"
 async def create_exec_kubeconfig(client: Client, access: AccessRequest) -> Kubeconfig:
     """Check that the user has the access, write the cluster's CA file, and return a kubeconfig that uses the plugin."""
     context = client.context
-    config_directory = Path(context.file).parent.parent
+    is_saved = contexts.get_reference(context) == context.name
+    config_directory = Path(context.file).parent.parent if is_saved else contexts.config_directory().absolute()
     directory = config_directory / get_plugin_directory().name
     entry, credential = await _request_entry(client, access, include_endpoints=True)
     ca_path = _get_ca_path(directory, context, access)
@@ -100,7 +101,9 @@ def load_credential(context_name: str, access: AccessRequest) -> str:
     fallback = find_fallback(context, access, ca_path, now)
     timeout = REFRESH_TIMEOUT_SECONDS if cached or fallback else CALL_SECONDS
     try:
-        entry = run_with_client(context.name, lambda client: _refresh_files(client, access, ca_path, timeout))
+        entry = run_with_client(
+            contexts.get_reference(context), lambda client: _refresh_files(client, access, ca_path, timeout)
+        )
     except FairleadError as error:
         now = time.time()
         if fallback and is_outage(error):
@@ -205,12 +208,14 @@ def _update_ca_file(path: Path, bundle: str, cluster: str) -> None:
 
 
 def _build_arguments(context: Context, access: AccessRequest) -> list[str]:
-    return [COMMAND, *access.to_arguments(), f"--context={context.name}"]
+    return [COMMAND, *access.to_arguments(), f"--context={contexts.get_reference(context)}"]
 
 
 def _get_ca_path(directory: Path, context: Context, access: AccessRequest) -> Path:
     """Return the CA file of a cluster. Write it only after the controller has accepted the cluster's name."""
-    return directory / "ca" / context.name / f"{access.cluster}.crt"
+    # A context file can have the name of a saved context for another fleet.
+    owner = context.name if contexts.get_reference(context) == context.name else f".{context.fleet_id}"
+    return directory / "ca" / owner / f"{access.cluster}.crt"
 
 
 def _find_program() -> str:

@@ -23,6 +23,7 @@ from fairlead_cli.render.errors import print_error, print_usage_error
 from fairlead_cli.render.escaping import escaping_output
 from fairlead_cli.render.suggestions import format_usage_error
 from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.util.pasted_secrets import hiding_pasted_secrets, reject_private_key
 
 SECTIONS = {
     "Getting started": {
@@ -178,12 +179,18 @@ def root(
         typer.echo(context.get_help())
 
 
-@escaping_output()
 def main(arguments: Sequence[str]) -> int:
     """Run one CLI invocation and return its exit code."""
+    with hiding_pasted_secrets(arguments), escaping_output():
+        return _run_command(arguments)
+
+
+def _run_command(arguments: Sequence[str]) -> int:
     request_id.reset()
     command: Any = typer.main.get_command(app)
     try:
+        if "docker" not in arguments:  # Those arguments can be meant for a container.
+            reject_private_key(arguments)
         result = command.main(args=list(arguments), prog_name="fairlead", standalone_mode=False)
     except typer.TyperException as error:
         return _report_usage_error(error)

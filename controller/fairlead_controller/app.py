@@ -29,6 +29,7 @@ from fairlead_controller.config import (
     get_default_context_path,
 )
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.util.pasted_secrets import hiding_pasted_secrets, reject_private_key
 
 app = typer.Typer(
     name="fairlead-controller",
@@ -500,8 +501,14 @@ def version() -> None:
 
 def main(arguments: Sequence[str]) -> int:
     """Run one command and return its exit code: 0 on success, 1 on any error, 130 on Ctrl-C."""
+    with hiding_pasted_secrets(arguments):
+        return _run_command(arguments)
+
+
+def _run_command(arguments: Sequence[str]) -> int:
     command: Any = typer.main.get_command(app)
     try:
+        reject_private_key(arguments)
         result = command.main(args=list(arguments), prog_name="fairlead-controller", standalone_mode=False)
     except typer.TyperException as error:
         if type(error).__name__ == "NoArgsIsHelpError":

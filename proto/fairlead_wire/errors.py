@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from fairlead_wire.credentials import hide_credentials
 from fairlead_wire.reasons import Reason
 
 
@@ -40,6 +41,8 @@ class FairleadError(Exception):
 
     `message` states what is wrong and `next_step` what to do about it, in one sentence each. `reason` is a stable code
     for programs. `code` is the name of the gRPC status code.
+
+    Messages often quote a name or a path, and a user may have pasted a credential instead. Such credentials are hidden.
     """
 
     code = "UNKNOWN"
@@ -47,10 +50,10 @@ class FairleadError(Exception):
     def __init__(
         self, message: str, next_step: str = "", problems: Sequence[Problem] = (), reason: Reason | str = ""
     ) -> None:
-        super().__init__(message)
-        self.message = message
+        self.message = hide_credentials(message)
+        super().__init__(self.message)
         self.next_step = next_step
-        self.problems = tuple(problems)
+        self.problems = tuple(Problem(hide_credentials(item.where), hide_credentials(item.what)) for item in problems)
         self.reason = str(reason) or type(self).__name__.upper()
 
     def __str__(self) -> str:

@@ -8,7 +8,7 @@ import typer
 
 from fairlead_cli.framework.options import GlobalOptions, build_option
 
-CONTEXT_HELP = "Name of the context (controller and credentials) to use. Default: the current context."
+CONTEXT_HELP = "Context (controller and credentials) to use, by name or file path. Default: the current context."
 
 
 def add_context_option(command: Any) -> None:

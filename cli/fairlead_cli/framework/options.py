@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
@@ -15,6 +16,7 @@ import typer
 
 from fairlead_cli.framework.command_group import AliasGroup
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.util.pasted_secrets import is_credential
 
 if TYPE_CHECKING:
     from fairlead_cli.client import Client
@@ -79,7 +81,9 @@ class GlobalOptions:
     @property
     def program(self) -> str:
         """The command prefix that runs the CLI again with the same global options."""
-        return f"fairlead --context {self.context}" if self.context else "fairlead"
+        if not self.context or is_credential(self.context):
+            return "fairlead"
+        return f"fairlead --context {shlex.quote(self.context)}"
 
 
 def get_global_options(context: typer.Context) -> GlobalOptions:
@@ -121,7 +125,8 @@ def add_global_options(context: typer.Context) -> Iterator[None]:
     try:
         yield
     except FairleadError as error:
-        error.next_step = _CONTROLLER_COMMAND_PATTERN.sub(f"`{get_global_options(context).program} ", error.next_step)
+        program = get_global_options(context).program
+        error.next_step = _CONTROLLER_COMMAND_PATTERN.sub(lambda _: f"`{program} ", error.next_step)
         raise
 
 

@@ -10,6 +10,7 @@ from google.protobuf.message import DecodeError
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, OPERATIONS, SNAPSHOTS
 from fairlead_controller.model.node import Node
 from fairlead_controller.store.port import Repositories
+from fairlead_wire.credentials import hide_credentials
 from fairlead_wire.protocol.docker_requests import REQUEST_TYPES, get_request_target
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.security.identity import Principal
@@ -62,7 +63,8 @@ def describe_subject(subject: Any) -> str:
     details = (
         f"{field}={','.join(values)}" for field in _AUDITED_FIELDS if (values := _list_field_values(subject, field))
     )
-    text = " ".join([*list_resource_names(subject), *details, *map(describe_subject, nested)])[:MAX_SUBJECT_LENGTH]
+    parts = [*list_resource_names(subject), *details, *map(describe_subject, nested)]
+    text = " ".join(map(hide_credentials, parts))[:MAX_SUBJECT_LENGTH]
     return "".join(character if character.isprintable() else "?" for character in text)
 
 

@@ -103,7 +103,7 @@ def _resolve_context(context: str | Path | Context) -> Context:
     """Return the context for a name, a file path or a `Context`."""
     if isinstance(context, Context):
         return context
-    if isinstance(context, Path) or "/" in context or context.endswith(".json"):
+    if isinstance(context, Path) or context.endswith(".json"):
         return contexts.load(Path(context).expanduser())
     return contexts.find(context or os.environ.get("FAIRLEAD_CONTEXT", ""))
 

@@ -19,6 +19,7 @@ from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.util.atomic_files import write_private
 from fairlead_wire.util.config_paths import find_config_file, list_config_directories
 from fairlead_wire.util.hosts import is_address
+from fairlead_wire.util.pasted_secrets import is_credential
 from fairlead_wire.util.text_files import read_text
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -60,12 +61,30 @@ def config_directory(environment: Mapping[str, str] = os.environ) -> Path:
 
 def context_path(name: str, directory: Path | None = None) -> Path:
     """Return the path of a context's file. Raises `Invalid` if the name is not a valid context name."""
-    if not NAME.fullmatch(name):
+    if is_credential(name) and name not in names(directory):
+        raise _build_credential_error()
+    if not NAME.fullmatch(name):  # The error omits the value, which can be a password.
         raise Invalid(
-            f"{name!r} is not a valid context name.",
-            "Use letters, digits, dots, dashes and underscores, starting with a letter or digit.",
+            "The context name is not valid.",
+            _FILE_HINT
+            if "/" in name
+            else "Use up to 63 letters, digits, dots, dashes and underscores, starting with a letter or digit.",
         )
     return find_config_file(f"contexts/{name}.json", _list_directories(directory))
+
+
+def get_reference(context: Context) -> str:
+    """Return the value of `--context` that selects a context: its name if it is saved, or else the path of its file."""
+    is_saved = context.name in names() and context.file == str(context_path(context.name).absolute())
+    return context.name if is_saved or not context.file else context.file
+
+
+def _build_credential_error() -> Invalid:
+    return Invalid(
+        "The context must be a name or a path, but the value looks like a credential or the content of a file.",
+        "Write the context to a file with mode 0600, and pass the path of that file. To use an invitation, run "
+        "`fairlead login`.",
+    )
 
 
 def renewal_mark(path: Path) -> Path:
@@ -86,6 +105,8 @@ def load(path: Path) -> Context:
 
     Raises `Missing` if it does not exist, and `Invalid` if it cannot be read.
     """
+    if is_credential(str(path)) and not os.path.exists(path):  # noqa: PTH110 - `Path` raises if the path is too long
+        raise _build_credential_error()
     try:
         return _parse_context(path, json.loads(read_text(path)))
     except FileNotFoundError:
@@ -136,7 +157,7 @@ def use(name: str, directory: Path | None = None) -> None:
     """Select `name` as the current context. Raises `Missing` if it does not exist."""
     path = context_path(name, directory)
     if not path.is_file():
-        raise Missing(f"Context {name!r} not found.", _LIST_CONTEXTS_HINT)
+        raise Missing(f"Context {name!r} not found.", _FILE_HINT if name.endswith(".json") else _LIST_CONTEXTS_HINT)
     write_private((directory or config_directory()) / "current", f"{name}\n".encode())
 
 
@@ -153,7 +174,12 @@ def remove(name: str, directory: Path | None = None) -> None:
 
 
 def find(name: str = "", directory: Path | None = None) -> Context:
-    """Load the context `name`, or the current context by default. Raises `Missing` if it does not exist."""
+    """Load a context by its name or the path of its file, or the current context by default.
+
+    A path contains a slash, or ends with ".json" and is not the name of a saved context. Raises `Missing` or `Invalid`.
+    """
+    if "/" in name or (name.endswith(".json") and name not in names(directory)):
+        return load(Path(os.path.expanduser(name)))  # noqa: PTH111 - `Path` raises for an unknown user
     selected = name or current_name(directory)
     if not selected:
         raise Missing(
@@ -192,6 +218,7 @@ def _parse_addresses(path: Path, content: dict[str, object], key: str) -> tuple[
 
 
 _LIST_CONTEXTS_HINT = "Run `fairlead context ls` to list contexts."
+_FILE_HINT = "To use a context file, pass its path in --context or FAIRLEAD_CONTEXT."
 _FIRST_CONTEXT_HINT = (
     "Set up servers with `fairlead install`, or a local lab with `fairlead lab up`. To use an existing controller, run "
     "`fairlead login` with an invitation, or copy the context file of `fairlead-controller init` into {directory}."

@@ -100,6 +100,17 @@ def change_ring(beside, change) -> None:
     beside.store(lambda repositories: store_ring(repositories, "lab", KeyName.CLUSTER, change(ring)))
 
 
+def test_exec_kubeconfig_works_with_a_context_file(fairlead, cluster, tmp_path):
+    file = tmp_path / "ci.json"
+    file.write_bytes(contexts.context_path("test").read_bytes())
+    plugin, ca_file = create_exec(fairlead, "--context", str(file))
+    assert ca_file.is_relative_to(contexts.config_directory())
+    for entry in ca_file.parents[2].iterdir():
+        if entry.is_file():
+            entry.unlink()
+    assert read_certificate(fairlead(*plugin["args"]))
+
+
 def test_exec_kubeconfig_gets_ten_minute_certificates_until_the_user_is_revoked(
     beside, fairlead, cluster, add_user, advance_clock
 ):

@@ -59,7 +59,7 @@ def show(
         return
     labels = ("Context", "Endpoint", "User", "Role", "Certificate expires")
     rows = list(zip(labels, _format_context_row(summary), strict=True))
-    print_out(format_fields([*rows, ("Fleet", selected.fleet_id), ("File", str(contexts.context_path(selected.name)))]))
+    print_out(format_fields([*rows, ("Fleet", selected.fleet_id), ("File", selected.file)]))
 
 
 @app.command(epilog=format_examples("fairlead context use lab"))

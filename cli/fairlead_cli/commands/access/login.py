@@ -130,12 +130,12 @@ def _describe_expiry(context: contexts.Context) -> str:
 
 
 def _find_sso_context(name: str) -> contexts.Context | None:
-    """Return the named or current context if it was created with single sign-on, or else None."""
+    """Return the named or current context if it is saved and was created with single sign-on, or else None."""
     try:
         context = contexts.find(name)
     except (Missing, Invalid):
         return None
-    return context if context.sso_endpoint else None
+    return context if context.sso_endpoint and contexts.get_reference(context) == context.name else None
 
 
 def _read_input() -> str:

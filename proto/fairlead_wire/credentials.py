@@ -1,0 +1,58 @@
+"""Recognizes credentials by their format, so that no message repeats one that a user pasted by mistake. No I/O.
+
+The text can come from any user, so every pattern has bounded backtracking.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+HIDDEN = "[hidden]"
+_LINE_BREAKS = re.compile(r"\\+[nr]|\s")
+_KEY_LABEL = r"[A-Z ]{0,20}PRIVATE KEY-----"
+_PRIVATE_KEY = re.compile(rf"-----BEGIN{_KEY_LABEL}(?=.{{0,20}}[\w+/]{{16}}).*?(?:-----END{_KEY_LABEL}|\Z)", re.DOTALL)
+_BASE64_LINES = re.compile(r"[\w+/=-]{40,}+(?:(?:\\+[nr]|\s){1,2}[\w+/=-]{4,}+)*+", re.ASCII)
+_ENCODED_KEY_LABELS = ("UFJJVkFURSBLRVkt", "UklWQVRFIEtFWS0t", "SVZBVEUgS0VZLS0t")
+"""The Base64 of "PRIVATE KEY---" at each of the three possible offsets."""
+_SHORT_CREDENTIALS = (
+    # Join tokens and invitations, JSON Web Tokens, and the tokens of GitHub, GitLab and Docker Hub.
+    re.compile(r"(FLT1-[\w-]{53,}+)", re.IGNORECASE),
+    re.compile(r"(?<![\w-])(eyJ[\w-]{8,}+\.[\w-]++\.[\w-]*+)"),
+    re.compile(r"\b((?:gh[pousr]_|github_pat_|glpat-|dckr_pat_)[\w-]{20,}+)"),
+    # The password in a URL. `Path` removes one of the two slashes. Advice uses the placeholder PASSWORD.
+    re.compile(r"\w:/{1,2}[^\s/:@]{0,200}:(?!\d+/|PASSWORD@)([^\s`]{1,500})@(?!sha256:)"),
+)
+
+
+def has_private_key(text: str) -> bool:
+    """Return whether a text contains a private key or a context file, as plain text or in Base64."""
+    return any(_find_private_keys(text))
+
+
+def find_credentials(text: str) -> Iterator[str]:
+    """Yield the private keys, tokens, invitations and passwords of URLs in a text."""
+    yield from _find_private_keys(text)
+    for pattern in _SHORT_CREDENTIALS:
+        yield from pattern.findall(text)
+
+
+def hide_credentials(text: str) -> str:
+    """Return a text without the credentials that `find_credentials` recognizes."""
+    for key in list(_find_private_keys(text)):
+        text = text.replace(key, HIDDEN)
+    for pattern in _SHORT_CREDENTIALS:
+        text = pattern.sub(_hide_group, text)
+    return text
+
+
+def _hide_group(match: re.Match[str]) -> str:
+    return f"{match.string[match.start() : match.start(1)]}{HIDDEN}{match.string[match.end(1) : match.end()]}"
+
+
+def _find_private_keys(text: str) -> Iterator[str]:
+    yield from _PRIVATE_KEY.findall(text)
+    for encoded in _BASE64_LINES.findall(text):
+        joined = _LINE_BREAKS.sub("", encoded)
+        if any(label in joined for label in _ENCODED_KEY_LABELS):
+            yield encoded

@@ -1,0 +1,153 @@
+"""Errors never repeat a credential that a user has passed in place of a name or a path."""
+
+import base64
+import json
+import traceback
+
+import pytest
+
+from fairlead.api.v1 import nodes_pb2
+from fairlead.client import contexts
+from fairlead.client.clients import Client
+from fairlead_cli.main import main
+from fairlead_controller import app as controller_app
+from fairlead_controller.api.subjects import describe_subject
+from fairlead_wire.errors import FairleadError, Invalid
+
+KEY_LINES = ["MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgNotARealKey0/ab+", "Zq8" * 21 + "A", "c2hvcnQgbGFzdA=="]
+KEY = "\n".join(("-----BEGIN PRIVATE KEY-----", *KEY_LINES, "-----END PRIVATE KEY-----\n"))
+FIELDS = {"name": "ci", "endpoint": "127.0.0.1:1", "fleet_id": "f", "authority": "a", "certificate": "c", "key": KEY}
+CONTEXT = json.dumps(FIELDS, indent=2)
+TOKEN = f"FLT1-{'a' * 52}-{'topsecret2' * 2}abcdef"
+CREDENTIALS = {
+    "context": CONTEXT,
+    "one-line": json.dumps(FIELDS),
+    **{f"base64-{shift}": base64.b64encode(f"{' ' * shift}{CONTEXT}".encode()).decode() for shift in range(3)},
+    "wrapped-base64": base64.encodebytes(CONTEXT.encode()).decode(),
+    "key": KEY,
+    "invitation": f"{TOKEN}@127.0.0.1:1",
+    "url": "postgres://app:topsecret/x@127.0.0.1/db",
+    "random-key": "wJalrXUtnFEMI/K7MDENG/bPxRfiCYtopsecret0",
+}
+each_credential = pytest.mark.parametrize("value", CREDENTIALS.values(), ids=CREDENTIALS)
+
+
+@pytest.fixture(autouse=True)
+def configuration(tmp_path, monkeypatch):
+    monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path / "config"))
+    monkeypatch.setenv("FAIRLEAD_DEBUG", "1")
+    monkeypatch.chdir(tmp_path)
+
+
+def assert_hidden(value, text):
+    parts = [value[start : start + 24] for start in range(0, len(value) - 24, 12)] if len(value) > 200 else []
+    assert [part for part in (*parts, *KEY_LINES, "topsecret") if part in text] == []
+
+
+@each_credential
+@pytest.mark.parametrize(
+    "command",
+    [
+        "--context {} status",
+        "status --context={}",
+        "docker ps --context {}",
+        "context use {}",
+        "context show {}",
+        "context rm --yes {}",
+        "cluster validate -f {}",
+        "status -o {}",
+        "version {}",
+        "{}",
+    ],
+)
+def test_argument_is_not_repeated(value, command, capsys):
+    assert main([word.format(value) for word in command.split()]) == 1
+    assert_hidden(value, "".join(capsys.readouterr()))
+
+
+@each_credential
+@pytest.mark.parametrize("command", ["status", "support", "context show"])
+def test_variable_is_not_repeated(value, command, monkeypatch, capsys):
+    monkeypatch.setenv("FAIRLEAD_CONTEXT", value)
+    assert main(command.split()) == 1
+    assert_hidden(value, "".join(capsys.readouterr()))
+
+
+@pytest.mark.parametrize("value", [CONTEXT, CREDENTIALS["wrapped-base64"]], ids=["plain", "base64"])
+def test_context_that_the_shell_has_split_is_not_repeated(value, capsys):
+    assert main(["status", "--context", *value.split()]) == 1
+    assert_hidden(value, "".join(capsys.readouterr()))
+
+
+@each_credential
+def test_traceback_of_the_python_client_does_not_repeat_the_value(value, monkeypatch):
+    monkeypatch.setenv("FAIRLEAD_CONTEXT", value)
+    for argument in (value, ""):
+        with pytest.raises(Invalid) as raised:
+            Client(argument)
+        assert_hidden(value, "".join(traceback.format_exception(raised.value)))
+
+
+def test_traceback_of_an_internal_error_does_not_repeat_an_argument(monkeypatch, capsys):
+    monkeypatch.setattr("fairlead_cli.contexts.use", int)
+    assert main(["context", "use", TOKEN]) == 1
+    error = capsys.readouterr().err
+    assert ("Traceback" in error, "topsecret" in error) == (True, False)
+
+
+@pytest.mark.parametrize("options", [["--password-file", "topsecret"], ["--password-file=topsecret'"], ["topsecret"]])
+def test_password_in_place_of_its_file_is_not_repeated(options, capsys):
+    assert main(["registry", "set", "registry.example.com", "--username", "ci", *options]) == 1
+    assert "topsecret" not in capsys.readouterr().err
+
+
+def test_missing_password_file_is_named(capsys):
+    assert main(["registry", "set", "registry.example.com", "--username", "ci", "--password-file", "ci.txt"]) == 1
+    assert "ci.txt" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "options", [["--database-url-file", CREDENTIALS["url"]], ["--passphrase-file", "topsecret"], ["--key-file", KEY]]
+)
+def test_controller_does_not_repeat_a_secret_in_place_of_its_file(options, capsys):
+    assert controller_app.main(["init", "--data", "data", "--address", "127.0.0.1", *options]) == 1
+    error = capsys.readouterr().err
+    assert "No such option" not in error
+    assert_hidden("", error)
+
+
+@pytest.mark.parametrize("kind", [kind for kind in CREDENTIALS if kind != "random-key"])
+def test_api_errors_and_the_audit_log_do_not_repeat_a_credential_in_a_name(kind):
+    value = CREDENTIALS[kind]
+    subject = describe_subject(nodes_pb2.GetNodeRequest(name=f"nodes/{value}"))
+    assert_hidden(value if "base64" in kind else "", f"{FairleadError(f'Node {value!r} not found.')} {subject}")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Use postgresql://USER:PASSWORD@HOST/DATABASE.",
+        f"Cannot pull oci://registry:5000/shop@sha256:{'ab' * 32} for ssh://admin@web-1:22.",
+        "The file must start with -----BEGIN PRIVATE KEY-----, and a token with FLT1-.",
+    ],
+)
+def test_other_text_stays_readable(text):
+    assert FairleadError(text).message == text
+
+
+@pytest.mark.parametrize("path", ["ci.json", "./ci", "~/ci.json"])
+def test_option_and_variable_accept_a_path(path, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    file = tmp_path / path.rpartition("/")[2]
+    file.write_text(CONTEXT)
+    assert main(["--context", path, "context", "show"]) == 0
+    assert str(file) in capsys.readouterr().out
+    monkeypatch.setenv("FAIRLEAD_CONTEXT", path)
+    assert main(["context", "show"]) == 0
+    Client().close()
+    assert contexts.get_reference(contexts.find(path)) == str(file)
+
+
+def test_saved_context_whose_name_ends_like_a_file_is_still_found():
+    contexts.save(contexts.Context(**FIELDS | {"name": "ci.json"}))
+    assert contexts.get_reference(contexts.find("ci.json")) == "ci.json"
