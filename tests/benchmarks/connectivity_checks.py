@@ -1,4 +1,7 @@
-"""Measures the CPU and memory cost of pod connectivity checks, by running the agent's code in a separate process."""
+"""Measures how soon pod connectivity checks report a fault, and their CPU and memory cost.
+
+For the cost, the agent's code runs in a separate process.
+"""
 
 from __future__ import annotations
 
@@ -10,18 +13,26 @@ import sys
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
 
 from benchmarks import lab_servers
 from benchmarks.idle_usage import read_resident_mib
 from benchmarks.support.measurement import Measurement
+from fairlead.api.v1 import clusters_pb2
 from fairlead_agent.journal import Journal
 from fairlead_agent.machine.connectivity import CHECK_INTERVAL_SECONDS
+from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.client import run_with_client
 from fairlead_cli.lab.names import Lab
 from fairlead_wire.protocol.assignment import Question
 
 SAMPLES, ROUNDS = 5, 2
+BLOCKED_VXLAN = "INPUT -p udp --dport 8472 -j DROP"
+DETECTION_BUDGET_SECONDS = 17.5
+"""Three checks, 5 s apart, of which the last times out after 2 s, and one poll. The average is 15 s."""
+POLL_SECONDS, WAIT_SECONDS = 0.25, 120.0
 
 
 def measure(lab: Lab) -> list[Measurement]:
@@ -35,7 +46,34 @@ def measure(lab: Lab) -> list[Measurement]:
             "CPU use of pod connectivity checks", "% of a core", 0.5, tuple(shares), f"{count} checks every 5 s"
         ),
         Measurement("Memory use of pod connectivity checks", "MiB", 10, (memory,)),
+        Measurement(
+            "Report a broken pod network",
+            "s",
+            DETECTION_BUDGET_SECONDS,
+            tuple(_time_detection(lab, number) for number in range(SAMPLES)),
+        ),
     ]
+
+
+def _time_detection(lab: Lab, number: int) -> float:
+    """Block the pod traffic of the last node, and return the seconds until the cluster has a concern about it."""
+
+    def has_concern() -> bool:
+        request = clusters_pb2.GetClusterRequest(name=f"clusters/{lab.name}")
+        response = run_with_client(lab.name, lambda client: client.call(client.clusters.GetCluster, request))
+        return any(concern.subject == "pods" for concern in response.cluster.concerns)
+
+    wait = partial(wait_until, timeout=WAIT_SECONDS, advice=str, period=POLL_SECONDS)
+    time.sleep(CHECK_INTERVAL_SECONDS * number / SAMPLES)  # each sample starts at another point between two checks
+    lab_servers.run_script(lab.nodes[-1], f"iptables -I {BLOCKED_VXLAN}")
+    started_at = time.monotonic()
+    try:
+        wait(has_concern, description="the broken pod network is reported")
+        seconds = time.monotonic() - started_at
+    finally:
+        lab_servers.run_script(lab.nodes[-1], f"iptables -D {BLOCKED_VXLAN}")
+    wait(lambda: not has_concern(), description="the pod network works again")
+    return seconds
 
 
 async def _run_checks(checks: Sequence[Question]) -> tuple[int, list[float], float]:
