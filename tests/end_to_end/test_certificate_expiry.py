@@ -10,7 +10,6 @@ import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
 
 import pytest
 from cryptography import x509
@@ -135,11 +134,10 @@ def test_components_work_on_open_connections_after_the_expiry(servers: BareServe
 
 def test_components_work_on_new_connections_after_the_expiry(servers: BareServers, first: FirstState) -> None:
     assert time.time() > first.expires_at
-    # If all nodes relist their objects at once, a small machine responds too slowly for the leaders' leases.
-    for node in LAB.nodes:
-        assert f":{ports.ETCD_PEER}" in run_ss(node, "--kill"), "the kernel needs CONFIG_INET_DIAG_DESTROY"
-        eventually(partial(has_reconnected, node), f"the components on {node} reconnect")
-        wait_until_ready(servers)
+    closed = [run_ss(node, "--kill") for node in LAB.nodes]
+    assert all(f":{ports.ETCD_PEER}" in text for text in closed), "the kernel needs CONFIG_INET_DIAG_DESTROY"
+    eventually(lambda: all(map(has_reconnected, LAB.nodes)), "the components reconnect")
+    wait_until_ready(servers)
     assert_new_workload_works("new")
     assert servers.fairlead("snapshot", "create", LAB.name, timeout=120).ok
     assert list_runs(servers) == first.runs

@@ -14,7 +14,7 @@ from fairlead_cli.lab.spec import prepare_spec
 
 from .conftest import RunningLab
 
-TIMEOUT_SECONDS = 120.0  # Allows for load on two CPUs. An idle machine reports the failure in 15 seconds.
+TIMEOUT_SECONDS = 300.0  # Only ends a stuck test. `make bench` enforces how soon the failure is reported.
 WORKER = "lab-2"
 # Traffic that firewalls commonly block: VXLAN between nodes, and connections from pods to their own node.
 RULES = {
@@ -53,6 +53,7 @@ def test_pod_connectivity_failure_is_reported_with_node_and_remedy(lab: RunningL
     def list_pod_concerns() -> list[dict[str, Any]]:
         return [entry for entry in get_cluster(lab)["concerns"] if entry["subject"] == "pods"]
 
+    last_event = max(int(event["id"]) for event in list_events(lab))
     [concern] = wait_until(
         list_pod_concerns,
         description="a concern about pod connectivity is reported",
@@ -66,6 +67,18 @@ def test_pod_connectivity_failure_is_reported_with_node_and_remedy(lab: RunningL
     assert blocked_target in lab.fairlead("why", WORKER).output
     applied = lab.fairlead("apply", "-f", str(prepare_spec(lab.lab)), timeout=TIMEOUT_SECONDS)
     assert WORKER in applied.output, "apply must report the connectivity concern"
+    kinds = [
+        event["kind"]
+        for event in list_events(lab)
+        if int(event["id"]) > last_event
+        if event["kind"] == "operation-failed" or (event["kind"], event["node"]) == ("concern-begun", WORKER)
+    ]
+    assert kinds == ["concern-begun", "operation-failed"]
+
+
+def list_events(lab: RunningLab) -> list[dict[str, Any]]:
+    """Return the latest events, oldest first."""
+    return list(json.loads(lab.fairlead("events", "-o", "json", "--last", "500").output))
 
 
 def get_cluster(lab: RunningLab) -> dict[str, Any]:
