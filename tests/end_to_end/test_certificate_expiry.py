@@ -21,9 +21,9 @@ from fairlead_controller.plan.desired.certificates import AGENT_CLIENT
 from fairlead_testing.lab import workloads
 from fairlead_testing.lab.bare_servers import BareServers
 from fairlead_testing.lab.busy_cluster import wait_until_ready
+from fairlead_testing.lab.credentials import Credential, Endpoint
 from fairlead_testing.lab.fault_lab import run_lab_command
 from fairlead_testing.lab.hung_components import hang_components, wait_for_liveness_restarts
-from fairlead_testing.lab.rotation.credentials import Credential, Endpoint
 from fairlead_testing.lab.rotation.short_certificates import LIFETIME_SECONDS, write_startup_hook
 from fairlead_testing.lab.upgrade.server_network import get_process_directory
 from fairlead_testing.lab.workloads import KubectlUser, build_pod, eventually

@@ -11,7 +11,7 @@ import pytest
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.desired import certificates
 from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials
-from fairlead_testing.lab.rotation.credentials import Credential, Endpoint
+from fairlead_testing.lab.credentials import Credential, Endpoint
 from fairlead_testing.lab.rotation.rotation_lab import WEB, RotationLab, RotationResult, run_rotation_lab
 from fairlead_testing.lab.workloads import build_pod, eventually
 

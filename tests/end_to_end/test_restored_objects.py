@@ -19,6 +19,7 @@ from fairlead_cli.lab.controller import api
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.desired.certificates import get_tenant_user_name
+from fairlead_testing.lab.credentials import Credential, Endpoint
 from fairlead_testing.lab.history_lab import (
     HistoryLab,
     build_admin_binding,
@@ -27,7 +28,6 @@ from fairlead_testing.lab.history_lab import (
     retry,
     run_history_lab,
 )
-from fairlead_testing.lab.rotation.credentials import Credential, Endpoint
 from fairlead_testing.lab.workloads import build_object, build_pod, build_pvc, eventually
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason

@@ -28,6 +28,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.shipped_files import SPEC
 from fairlead_controller.plan import catalog, ports
 from fairlead_testing.lab.busy_cluster import list_voting_members, read_kubeconfig_credentials, wait_until_ready
+from fairlead_testing.lab.credentials import Credential, Endpoint
 from fairlead_testing.lab.history_lab import (
     HistoryLab,
     build_admin_binding,
@@ -37,7 +38,6 @@ from fairlead_testing.lab.history_lab import (
     run_history_lab,
 )
 from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
-from fairlead_testing.lab.rotation.credentials import Credential, Endpoint
 from fairlead_testing.lab.upgrade.upgrade_lab import NEW, OLD, UpgradeLab
 from fairlead_testing.lab.workloads import eventually
 

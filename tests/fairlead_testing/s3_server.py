@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -59,10 +59,20 @@ class S3Server:
 
 
 @contextmanager
-def run_s3_server(address: str = "127.0.0.1", directory: Path | None = None) -> Iterator[S3Server]:
-    """Run an S3 server on a free port of an IPv4 address. Its data is in a temporary subdirectory of `directory`."""
+def run_s3_server(
+    address: str = "127.0.0.1", directory: Path | None = None, is_persistent: bool = False
+) -> Iterator[S3Server]:
+    """Run an S3 server on a free port of an IPv4 address. Its data is in a subdirectory of `directory`.
+
+    With `is_persistent`, the data stays, and the next server with that directory serves it.
+    """
     program = ensure_weed()
-    with tempfile.TemporaryDirectory(prefix="s3-", dir=directory) as temporary:
+    with ExitStack() as stack:
+        if directory and is_persistent:
+            temporary = str(directory / "s3")
+            Path(temporary).mkdir(exist_ok=True)
+        else:
+            temporary = stack.enter_context(tempfile.TemporaryDirectory(prefix="s3-", dir=directory))
         root, port = Path(temporary), reserve_port()
         settings = S3Settings(BUCKET, "fairlead-test", secrets.token_hex(20), f"http://{address}:{port}")
         credentials_file = _write_credentials(root, settings)

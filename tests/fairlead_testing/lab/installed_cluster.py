@@ -106,7 +106,7 @@ class InstalledCluster:
     def wait_for_dns(self):
         """Wait until the app's pod resolves the name of its Service."""
         wait_until(
-            lambda: "web.default.svc" in self._read_output("kubectl exec deployment/web -- getent hosts web"),
+            lambda: "web.default.svc" in self.user.read_output("kubectl exec deployment/web -- getent hosts web"),
             description="cluster DNS responds",
             timeout=300,
             advice=self.describe,
@@ -116,11 +116,7 @@ class InstalledCluster:
     def describe(self):
         """Return the state of the cluster, for a failure message."""
         commands = ("fairlead status", "kubectl get nodes,pods -A -o wide", "kubectl events -A --types=Warning")
-        return "\n".join(map(self._read_output, commands))
-
-    def _read_output(self, command):
-        """Return the output and errors of a command, even if it fails."""
-        return self.user.start(f"timeout 60 {command} 2>&1").communicate()[0]
+        return "\n".join(map(self.user.read_output, commands))
 
 
 @contextmanager

@@ -1,5 +1,7 @@
 """Creates, reboots and powers off the servers of `fairlead lab servers`, which boot systemd."""
 
+import time
+
 from fairlead_cli.bringup.processes import run_checked
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network, product_cli
@@ -38,7 +40,7 @@ def enable_ufw(*nodes):
 
 def reboot(*nodes):
     """Reboot servers at the same time, and wait until they have booted."""
-    boot_ids = {node: run_on_server(node, _READ_BOOT_ID) for node in nodes}
+    boot_ids = {node: read_boot_id(node) for node in nodes}
     for node in nodes:
         docker.run("exec", "--detach", node, "systemctl", "reboot")
     for node in nodes:
@@ -51,10 +53,22 @@ def power_off(node):
     _wait(node, "is off", lambda: not docker.is_running(node))
 
 
-def power_on(node):
-    """Start a server, and wait until it has booted."""
-    docker.run("start", node)
-    _wait_for_boot(node, "")
+def cut_power(*nodes):
+    """Stop servers without a shutdown, and return a time just before the first one stopped."""
+    started = time.time()
+    docker.run("kill", *nodes)
+    return started
+
+
+def power_on(*nodes):
+    """Start servers at the same time, and wait until they have booted."""
+    docker.run("start", *nodes)
+    for node in nodes:
+        _wait_for_boot(node, "")
+
+
+def read_boot_id(node):
+    return run_on_server(node, _READ_BOOT_ID)
 
 
 def _wait_for_boot(node, previous_id):

@@ -9,6 +9,7 @@ import sys
 import sysconfig
 import tempfile
 import threading
+import time
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -37,6 +38,7 @@ class Workstation:
 
     home: Path
     name: str
+    groups: tuple[int, ...] = ()
 
     def start(self, line, **options):
         env = {
@@ -45,7 +47,7 @@ class Workstation:
             "LANG": "C.UTF-8",
             "FAIRLEAD_DEBUG": "1",
         }
-        account = {"user": self.name, "group": self.name, "extra_groups": []}
+        account = {"user": self.name, "group": self.name, "extra_groups": self.groups}
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         return subprocess.Popen(
             ["sh", "-c", f"exec env --default-signal {line}"],
@@ -57,19 +59,28 @@ class Workstation:
             **options,
         )
 
-    def run(self, line, code=0):
+    def run(self, line, code=0, is_quiet=False):
         """Run a command, and return its output, or its errors if it is expected to fail."""
+        output, errors = self._run(line, code, is_quiet)
+        return errors if code else output
+
+    def json(self, line, code=0):
+        return json.loads(self._run(f"{line} -o json", code, is_quiet=True)[0])
+
+    def read_output(self, line):
+        """Return the output and errors of a command, even if it fails."""
+        return self.start(f"timeout 60 {line} 2>&1").communicate()[0]
+
+    def _run(self, line, code, is_quiet):
+        print(f"{time.strftime('%X')} $ {line}", flush=True)
         with self.start(line) as process:
             try:
                 output, errors = process.communicate(timeout=TIMEOUT_SECONDS)
             finally:
                 process.kill()
-        print(f"$ {line}\n{errors}{output[:2000]}", flush=True)
-        assert process.returncode == code, errors
-        return errors if code else output
-
-    def json(self, line):
-        return json.loads(self.run(f"{line} -o json"))
+        print(errors + ("" if is_quiet else output[-4000:]), end="", flush=True)
+        assert process.returncode == code, errors or output
+        return output, errors
 
     def interrupt(self, line, text, number=signal.SIGKILL, when=lambda: True):
         """Send a signal to a command and its SSH connections once it has printed `text` and `when()` is true."""
@@ -117,24 +128,33 @@ def provide_wheel_and_bundle(home, bundle_options=()):
     install_wheel(home)
 
 
-def _prepare(home, lab, provide_fairlead):
-    create_servers(lab)
-    provide_fairlead(home)
-    (home / ".ssh").mkdir()
+def grant_ssh_access(home, lab, has_jump_host=True):
+    """Let the user log in to the lab's current servers, on which sudo requires the password."""
+    (home / ".ssh").mkdir(exist_ok=True)
     for name in ("ssh_key", "known_hosts"):
         shutil.copy(lab.directory / name, home / ".ssh")
     config = ssh_servers.get_config_path(lab).read_text().replace(str(lab.directory), "~/.ssh")
-    (home / ".ssh/config").write_text(f"Host * !{lab.nodes[-1]}\n  ProxyJump {lab.nodes[-1]}\n{config}")
-    (home / "password").write_text(f"{PASSWORD}\n")
-    shutil.copy(POD, home)
-    run_as_root("chown", "-R", f"{_get_user_name(lab)}:", home)
+    jump_host = f"Host * !{lab.nodes[-1]}\n  ProxyJump {lab.nodes[-1]}\n" if has_jump_host else ""
+    (home / ".ssh/config").write_text(jump_host + config)
+    run_as_root("chown", "-R", f"{_get_user_name(lab)}:", home / ".ssh")
     for node in lab.nodes:
         docker.run("exec", "-i", node, "chpasswd", stdin=f"admin:{PASSWORD}\n")
         run_on_server(node, "echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin; sed -i '1i echo Welcome' ~admin/.bashrc")
 
 
+def _prepare(home, lab, provide_fairlead, has_jump_host):
+    create_servers(lab)
+    provide_fairlead(home)
+    grant_ssh_access(home, lab, has_jump_host)
+    (home / "password").write_text(f"{PASSWORD}\n")
+    shutil.copy(POD, home)
+    run_as_root("chown", "-R", f"{_get_user_name(lab)}:", home)
+
+
 @contextmanager
-def open_workstation(lab: Lab, provide_fairlead=provide_wheel_and_bundle, create_networks=lambda lab: None):
+def open_workstation(
+    lab: Lab, provide_fairlead=provide_wheel_and_bundle, create_networks=lambda lab: None, has_jump_host=True
+):
     """Create the user and the servers. The last server is the jump host. FAIRLEAD_KEEP_LABS keeps and reuses both."""
     keep = bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
     name = _get_user_name(lab)
@@ -146,7 +166,7 @@ def open_workstation(lab: Lab, provide_fairlead=provide_wheel_and_bundle, create
             run_as_root("useradd", "--user-group", "--no-create-home", "--shell=/bin/sh", f"--home-dir={home}", name)
             shutil.chown(home, name, name)
             create_networks(lab)
-            _prepare(home, lab, provide_fairlead)
+            _prepare(home, lab, provide_fairlead, has_jump_host)
         yield Workstation(home, name)
     finally:
         if not keep:

@@ -1,0 +1,230 @@
+"""The soak test's installation: three servers, a spare server, a bucket, and the user who operates them."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from random import Random
+from typing import Any, TypeVar
+
+import yaml
+
+from fairlead import Client, FairleadError
+from fairlead.api.v1.clusters_pb2 import CLUSTER_STATE_READY
+from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.names import Lab
+from fairlead_controller.plan.desired.rendering import deep_merge
+from fairlead_testing.images.engine_image import get_docker_socket
+from fairlead_testing.lab.installed_cluster import InstalledCluster
+from fairlead_testing.lab.systemd_servers import create_servers, get_server_address, run_on_server
+from fairlead_testing.lab.workstation import Workstation, grant_ssh_access
+from fairlead_testing.soak import application
+from fairlead_testing.soak.history import Probe, Request, Rollback
+from fairlead_testing.soak.workload import Workload, is_ready
+
+T = TypeVar("T")
+LAB = Lab("soak", 4)
+CLUSTER = "main"
+PREVIOUS_VERSION, CURRENT_VERSION = "v1.36.8", "v1.37.2"
+SSH_OPTIONS = "--sudo-password-file password -y"
+APPLY = "fairlead apply -f cluster.yaml -y --skip-check etcd-disk"
+WORKLOAD_KUBECONFIG = "workload.kubeconfig"
+WAIT_SECONDS = 600
+_LIST_COMPONENTS = "docker inspect $(docker ps -q --filter label=fairlead.component)"
+
+
+@dataclass
+class Model:
+    """What the installation must contain. A kept lab stores it, so that a later run can continue."""
+
+    members: list[str] = field(default_factory=lambda: LAB.nodes[:3])
+    controller: str = LAB.nodes[0]
+    version: str = PREVIOUS_VERSION
+    site_version: int = 1
+    acknowledged: list[Request] = field(default_factory=list)
+    snapshot_before_upgrade: tuple[str, float] = ("", 0)
+    """The name of a snapshot of the previous minor version, and a time before its creation."""
+
+    @property
+    def spare(self) -> str:
+        [node] = set(LAB.nodes) - set(self.members)
+        return node
+
+
+class Soak:
+    """The actions that several steps share. `random` is seeded for each step."""
+
+    workload: Workload
+
+    def __init__(self, user: Workstation) -> None:
+        self.user = user
+        self.installed = InstalledCluster(replace(LAB, servers=3), user)
+        self.random = Random(0)
+        self._model_file = LAB.directory / "model.pickle"
+        self.is_prepared = self._model_file.exists()
+        self.model: Model = pickle.loads(self._model_file.read_bytes()) if self.is_prepared else Model()
+
+    def save_model(self) -> None:
+        self._model_file.write_bytes(pickle.dumps(self.model))
+
+    # The user's commands
+
+    def kubectl(self, arguments: str) -> str:
+        return self.user.run(f"kubectl {arguments}").strip()
+
+    def apply_objects(self, *objects: dict[str, Any]) -> None:
+        (self.user.home / "objects.yaml").write_text(yaml.safe_dump_all(objects))
+        self.kubectl("apply -f objects.yaml")
+
+    def edit_spec(self, **fields: Any) -> None:
+        """Merge fields into the generated spec."""
+        path = self.user.home / "cluster.yaml"
+        path.write_text(yaml.safe_dump(deep_merge(yaml.safe_load(path.read_text()), {"spec": fields})))
+
+    @contextmanager
+    def try_spec(self, **fields: Any) -> Iterator[None]:
+        """Merge fields into the spec for the duration of the block."""
+        path = self.user.home / "cluster.yaml"
+        text = path.read_text()
+        self.edit_spec(**fields)
+        try:
+            yield
+        finally:
+            path.write_text(text)
+
+    def push_image(self, reference: str) -> None:
+        """Push an image of this machine's Docker, as a member of the `docker` group."""
+        socket = Path(get_docker_socket())
+        member = replace(self.user, groups=(socket.stat().st_gid,))
+        member.run(f"fairlead images push {reference} --engine unix://{socket}")
+
+    def publish_site(self) -> None:
+        """Build and push the site's current version, and write its chart."""
+        application.build_image(self.user.home / "site", self.model.site_version)
+        self.push_image(application.format_image(self.model.site_version))
+        application.write_chart(self.user.home / "site.tgz", self.model.site_version)
+
+    def issue_workload_kubeconfig(self) -> Path:
+        self.user.run(f"fairlead kubeconfig {CLUSTER} --static --out {WORKLOAD_KUBECONFIG}")
+        return self.user.home / WORKLOAD_KUBECONFIG
+
+    def create_snapshot(self) -> tuple[str, float]:
+        """Create an etcd snapshot. Return its name, and a time before which it contains every write."""
+        started = time.time()
+        return self.user.json(f"fairlead snapshot create {CLUSTER}")["name"].removeprefix("snapshots/"), started
+
+    def back_up_volume(self) -> float:
+        """Back up the volume, and return a time before which the backup contains every write."""
+        started = time.time()
+        self.user.run(f"fairlead volume backup {application.CLAIM} -y")
+        return started
+
+    def move_volume(self, node: str) -> None:
+        self.user.run(f"fairlead volume move {application.CLAIM} --to {node} -y")
+        self.user.run(f"fairlead volume confirm {application.CLAIM} -y")
+        assert self.find_volume_node() == node
+        self.wait_for_workload()
+
+    def allow_reboots(self, node: str) -> None:
+        run_on_server(node, """echo '{"reboot": true}' >/var/lib/fairlead/policy.json; docker restart fairlead-agent""")
+
+    def allow_rollback(self, probe: Probe, since: float) -> None:
+        """Declare that the restore that has just ended may have discarded the writes after `since`."""
+        self.workload.history.rollbacks.append(Rollback(probe, since, time.time()))
+
+    # Servers
+
+    def list_addresses(self) -> list[str]:
+        return [get_server_address(LAB, node) for node in self.model.members]
+
+    def swap_member(self, old: str, new: str) -> None:
+        """Replace a server in the model, and in the site's DNS records."""
+        self.model.members[self.model.members.index(old)] = new
+        self.workload.addresses = self.list_addresses()
+
+    def reinstall_server(self, node: str) -> None:
+        """Replace a server with an empty one that has the same name and address."""
+        docker.run("rm", "--force", "--volumes", node)
+        docker.run("volume", "rm", "--force", *LAB.get_volumes(node))
+        create_servers(LAB)
+        grant_ssh_access(self.user.home, LAB, has_jump_host=False)
+
+    def place_site_replica(self, node: str) -> None:
+        """Run exactly one of the site's replicas on a node, so that a fault of that node always hits the site."""
+        pods = self.list_pods(application.SITE)
+        local = [name for name, pod_node in pods.items() if pod_node == node]
+        if len(local) == 1:
+            return
+        avoided = node if local else " ".join(member for member in self.model.members if member != node)
+        self.kubectl(f"taint nodes {avoided} soak=placement:NoSchedule")
+        self.kubectl(f"delete pod {min(pods)}")
+        self.kubectl(f"rollout status deployment/{application.SITE} --timeout={WAIT_SECONDS}s")
+        self.kubectl(f"taint nodes {avoided} soak-")
+
+    # Observations
+
+    def list_pods(self, app: str) -> dict[str, str]:
+        """Return the node of each ready pod of the site or the store."""
+        pods = self.workload.request_api("GET", f"/api/v1/namespaces/default/pods?labelSelector=app={app}")["items"]
+        return {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods if is_ready(pod)}
+
+    def find_volume_node(self) -> str:
+        return self.user.json(f"fairlead volume ls {application.CLAIM}")["volumes"][0]["node"]
+
+    def inspect_components(self, node: str) -> dict[str, Any]:
+        """Return `docker inspect` of each running component on a node."""
+        containers = json.loads(run_on_server(node, _LIST_COMPONENTS))
+        return {container["Config"]["Labels"]["fairlead.component"]: container for container in containers}
+
+    @contextmanager
+    def expect_no_restart(self, *nodes: str) -> Iterator[None]:
+        """Assert that the block replaces and restarts no component on these nodes. Default: all nodes."""
+
+        def list_starts() -> set[tuple[str, str, str]]:
+            return {
+                (node, component, container["State"]["StartedAt"])
+                for node in nodes or self.model.members
+                for component, container in self.inspect_components(node).items()
+            }
+
+        before = list_starts()
+        yield
+        assert list_starts() ^ before == set()
+
+    def open_client(self) -> closing[Client]:
+        contexts = self.user.home / ".config/fairlead"
+        return closing(Client(contexts / "contexts" / f"{(contexts / 'current').read_text().strip()}.json"))
+
+    # Waits
+
+    def wait_for(self, description: str, condition: Callable[[], T | None], period: float = 1) -> T:
+        return wait_until(condition, description=description, timeout=WAIT_SECONDS, advice=str, period=period)
+
+    def wait_until_ready(self) -> None:
+        """Return as soon as the controller reports `ready`. Frequent requests also catch a brief, false `ready`."""
+
+        def is_cluster_ready(client: Client) -> bool:
+            try:
+                response = client.clusters.get_cluster(name=f"clusters/{CLUSTER}")
+            except FairleadError:
+                return False
+            return response.cluster.state == CLUSTER_STATE_READY
+
+        with self.open_client() as client:
+            self.wait_for("the cluster is ready", lambda: is_cluster_ready(client), period=0.1)
+
+    def wait_for_workload(self) -> None:
+        """Wait until all pods are ready and all requests succeed. Errors during the wait count for the step."""
+        since = time.time()
+
+        def has_recovered() -> bool:
+            samples = [sample for sample in self.workload.history.samples if sample.time > since]
+            return bool(samples) and samples[-1].is_workload_ready and self.workload.is_served(since)
+
+        self.wait_for("the workload has recovered", has_recovered, period=0.5)

@@ -1,0 +1,168 @@
+"""What the workload saw during a step, and the pure rules that judge it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from itertools import pairwise
+
+PERIOD_SECONDS = 0.5
+"""The pause between two requests of a client. A failed request counts for at least this long."""
+
+
+class Probe(StrEnum):
+    """A kind of request."""
+
+    SITE = "site"
+    """A visitor loads the page. Like a browser, the visitor tries the next server only if it cannot connect."""
+    PORT = "port"
+    """A visitor connects to port 80 of one server."""
+    SERVICE = "service"
+    """A pod of the site resolves a Service's name, and calls that Service."""
+    API = "api"
+    """A client creates a ConfigMap, and tries each API server once."""
+    VOLUME = "volume"
+    """A client stores a record in the StatefulSet's volume."""
+
+
+class Check(StrEnum):
+    """A rule that is not a limit for the errors of a probe."""
+
+    LOST_WRITES = "lost-writes"
+    IDLE_PROBE = "idle-probe"
+    PARALLEL_DRAINS = "parallel-drains"
+    EARLY_WAVE = "early-wave"
+    LOST_IMAGES = "lost-images"
+    LEAKED_PACKETS = "leaked-packets"
+
+
+@dataclass(frozen=True)
+class Request:
+    """One request. A write has a `key`, and is acknowledged if `error` is empty."""
+
+    probe: Probe
+    started: float
+    ended: float
+    error: str = ""
+    key: str = ""
+
+
+@dataclass(frozen=True)
+class Sample:
+    """The cordoned nodes at one time, and whether the workload had all its ready pods."""
+
+    time: float
+    cordoned: frozenset[str]
+    is_workload_ready: bool
+
+
+@dataclass(frozen=True)
+class Rollback:
+    """A period whose writes a restore may discard: from the start of the backup to the end of the restore."""
+
+    probe: Probe
+    since: float
+    until: float
+
+    def covers(self, write: Request) -> bool:
+        return write.probe == self.probe and write.ended >= self.since and write.started <= self.until
+
+
+@dataclass(frozen=True)
+class Problem:
+    """A broken rule. `code` is a `Check`, or the `Probe` whose errors lasted for `seconds`."""
+
+    code: str
+    message: str
+    seconds: float = 0
+
+
+@dataclass(frozen=True)
+class KnownFault:
+    """A problem that Fairlead still has. The step fails if the problem is absent, or lasts longer than `seconds`."""
+
+    reason: str
+    seconds: float = 0
+
+
+@dataclass
+class History:
+    """Everything that was recorded during one step."""
+
+    requests: list[Request] = field(default_factory=list)
+    samples: list[Sample] = field(default_factory=list)
+    rollbacks: list[Rollback] = field(default_factory=list)
+    problems: list[Problem] = field(default_factory=list)
+    """The problems that the step itself has found."""
+
+    def list_failures(self, probe: Probe) -> list[Request]:
+        return [request for request in self.requests if request.probe == probe and request.error]
+
+    def list_acknowledged(self) -> list[Request]:
+        return [request for request in self.requests if request.key and not request.error]
+
+
+def measure_error_seconds(failures: Iterable[Request]) -> float:
+    """Return for how long at least one of these requests was failing."""
+    seconds = 0.0
+    counted_until = float("-inf")
+    for failure in sorted(failures, key=lambda request: request.started):
+        end = failure.ended + PERIOD_SECONDS
+        seconds += max(0, end - max(failure.started, counted_until))
+        counted_until = max(counted_until, end)
+    return seconds
+
+
+def check_errors(history: History, limits: Mapping[Probe, float]) -> list[Problem]:
+    """Return the probes that failed for longer than their limit, which is 0 by default, or that never succeeded."""
+    problems = []
+    for probe in Probe:
+        failures = history.list_failures(probe)
+        seconds = measure_error_seconds(failures)
+        limit = limits.get(probe, 0)
+        if seconds > limit:
+            examples = "; ".join(list(dict.fromkeys(failure.error for failure in failures))[:4])
+            message = f"{len(failures)} requests failed for {seconds:.1f} s, and the limit is {limit:g} s: {examples}"
+            problems.append(Problem(probe, message, seconds))
+        if not any(request.probe == probe and not request.error for request in history.requests):
+            problems.append(Problem(Check.IDLE_PROBE, f"no {probe} request succeeded"))
+    return problems
+
+
+def check_writes(
+    acknowledged: Iterable[Request], stored: Collection[str], rollbacks: Sequence[Rollback]
+) -> list[Problem]:
+    """Return a problem if an acknowledged write is not stored, unless a restore was allowed to discard it."""
+    missing = [write for write in acknowledged if write.key not in stored]
+    lost = [write.key for write in missing if not any(rollback.covers(write) for rollback in rollbacks)]
+    if not lost:
+        return []
+    return [Problem(Check.LOST_WRITES, f"{len(lost)} acknowledged writes are missing, such as {lost[:5]}")]
+
+
+def check_drains(samples: Iterable[Sample]) -> list[Problem]:
+    """Return a problem if two nodes were cordoned at once."""
+    for sample in samples:
+        if len(sample.cordoned) > 1:
+            return [Problem(Check.PARALLEL_DRAINS, f"{sorted(sample.cordoned)} were cordoned at once")]
+    return []
+
+
+def check_waves(samples: Sequence[Sample]) -> list[Problem]:
+    """Return a problem if a node was cordoned before the workload had recovered from the previous drain."""
+    for before, after in pairwise(samples):
+        if (drained := after.cordoned - before.cordoned) and not before.is_workload_ready:
+            return [Problem(Check.EARLY_WAVE, f"{sorted(drained)} was cordoned while the workload was not ready")]
+    return []
+
+
+def list_failures(problems: Sequence[Problem], known: Mapping[str, KnownFault]) -> list[str]:
+    """Return why a step fails: its new problems, and its known faults that did not occur."""
+    failures = [
+        f"{problem.code}: {problem.message}"
+        for problem in problems
+        if problem.code not in known or problem.seconds > known[problem.code].seconds
+    ]
+    fixed = known.keys() - {problem.code for problem in problems}
+    return failures + [f"{code}: this known fault did not occur. Remove it from the step." for code in sorted(fixed)]

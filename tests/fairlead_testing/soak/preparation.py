@@ -1,0 +1,57 @@
+"""Installs the soak test's cluster and its application, as the manual describes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from fairlead_cli.lab import network, product_cli
+from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
+from fairlead_testing.lab.workstation import create_bundle, install_wheel, open_workstation
+from fairlead_testing.s3_server import run_s3_server
+from fairlead_testing.soak import application
+from fairlead_testing.soak.checks import SECRET
+from fairlead_testing.soak.cluster import APPLY, CURRENT_VERSION, LAB, PREVIOUS_VERSION, Soak
+from fairlead_testing.soak.workload import WRITES_NAMESPACE, Workload
+
+
+@contextmanager
+def run_soak_lab() -> Iterator[Soak]:
+    """Run the installation, its bucket and its workload. FAIRLEAD_KEEP_LABS keeps the lab, and reuses a kept one."""
+    with open_workstation(LAB, _provide_fairlead, has_jump_host=False) as user:
+        soak = Soak(user)
+        if not soak.is_prepared:
+            _install(soak)
+        with run_s3_server(str(network.require_addresses(LAB).host), LAB.directory, is_persistent=True) as s3:
+            (user.home / "credentials").write_text(s3.credentials_file.read_text())
+            options = f"--endpoint {s3.endpoint} --credentials-file credentials"
+            user.run(f"fairlead backup set-s3 {s3.build_url('fleet')} {options}")
+            if not soak.is_prepared:
+                _deploy_application(soak)
+                soak.save_model()
+            soak.workload = Workload(soak.list_addresses(), soak.issue_workload_kubeconfig())
+            with soak.workload.run():
+                yield soak
+
+
+def _provide_fairlead(home: Path) -> None:
+    for version in (PREVIOUS_VERSION, CURRENT_VERSION):
+        create_bundle(product_cli.find_executable("fairlead"), home / f"{version}.tar", version, ["--no-compress"])
+    install_wheel(home)
+
+
+def _install(soak: Soak) -> None:
+    soak.installed.install(f"fairlead install --bundle {PREVIOUS_VERSION}.tar")
+    for node in soak.model.members:
+        soak.allow_reboots(node)
+
+
+def _deploy_application(soak: Soak) -> None:
+    soak.publish_site()
+    soak.edit_spec(charts=[{"name": application.SITE, "namespace": "default", "chart": "site.tgz"}])
+    images = f"--images-only --bundle {PREVIOUS_VERSION}.tar"
+    soak.user.run(f"fairlead install {soak.model.controller} {images} {INSTALL_OPTIONS}")
+    soak.user.run(APPLY)
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": WRITES_NAMESPACE}}
+    soak.apply_objects(namespace, SECRET, application.build_budget(1), *application.build_store_objects())

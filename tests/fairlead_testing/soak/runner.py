@@ -1,0 +1,85 @@
+"""Runs one step under the workload, judges its history, and formats the results."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from random import Random
+
+from fairlead_testing.soak import checks
+from fairlead_testing.soak.cluster import Soak
+from fairlead_testing.soak.history import (
+    History,
+    Probe,
+    Problem,
+    Request,
+    check_drains,
+    check_errors,
+    check_writes,
+    measure_error_seconds,
+)
+from fairlead_testing.soak.step import Step
+
+
+@dataclass
+class StepRecord:
+    """The history of a step. `outcome` is pytest's word for the result."""
+
+    step: Step
+    history: History
+    seconds: float = 0
+    outcome: str = "failed"
+
+
+def run_step(soak: Soak, record: StepRecord, seed: int) -> list[Problem]:
+    """Run a step, and return the problems in its history. Raises AssertionError if the cluster is not as expected."""
+    step = record.step
+    soak.random = Random(f"{seed} {step.name}")
+    soak.wait_for_workload()
+    soak.model.acknowledged += soak.workload.finish_history().list_acknowledged()
+    started = time.monotonic()
+    try:
+        step.run(soak)
+        checks.assert_cluster_is_settled(soak)
+        soak.wait_for_workload()
+        checks.assert_cluster_works(soak)
+    finally:
+        record.history = soak.workload.finish_history()
+        record.seconds = time.monotonic() - started
+        soak.model.acknowledged += record.history.list_acknowledged()
+        soak.save_model()
+    history = record.history
+    stored = checks.read_stored_keys(soak)
+    lost_writes = check_writes(soak.model.acknowledged, stored, history.rollbacks)
+    soak.model.acknowledged = [write for write in soak.model.acknowledged if write.key in stored]
+    soak.save_model()
+    return [*lost_writes, *check_errors(history, step.limits), *check_drains(history.samples), *history.problems]
+
+
+def write_failed_requests(records: Sequence[StepRecord], path: Path) -> None:
+    """Write every failed request as a line of JSON."""
+    lines = [
+        json.dumps({"step": record.step.name, **asdict(request)})
+        for record in records
+        for request in record.history.requests
+        if request.error
+    ]
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text("".join(f"{line}\n" for line in lines))
+
+
+def format_table(records: Sequence[StepRecord]) -> list[str]:
+    """Return a table with the failed requests and the seconds of errors of each step and probe."""
+    rows = [["STEP", "RESULT", "MINUTES", "REQUESTS", *(probe.upper() for probe in Probe)]]
+    for record in records:
+        cells = [record.step.name, record.outcome, f"{record.seconds / 60:.1f}", str(len(record.history.requests))]
+        rows.append(cells + [_format_failures(record.history.list_failures(probe)) for probe in Probe])
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+
+
+def _format_failures(failures: Sequence[Request]) -> str:
+    return f"{len(failures)} in {measure_error_seconds(failures):.1f} s" if failures else "-"

@@ -1,0 +1,85 @@
+"""Faults from which the cluster recovers without a command."""
+
+from __future__ import annotations
+
+from fairlead_cli.lab.host import docker
+from fairlead_controller.plan import catalog
+from fairlead_testing.lab.network_partition import isolate_nodes
+from fairlead_testing.lab.systemd_servers import cut_power, power_on, run_on_server
+from fairlead_testing.soak.application import SITE
+from fairlead_testing.soak.cluster import APPLY, Soak
+from fairlead_testing.soak.history import KnownFault, Probe
+from fairlead_testing.soak.step import Step
+from fairlead_testing.soak.workload import is_ready
+
+NODE_LOSS_LIMITS = {Probe.SITE: 25, Probe.SERVICE: 120, Probe.API: 45}
+"""Only the requests on open connections to a lost node need to fail. A Service has no retries."""
+SLOW_FAILOVER = {Probe.SITE: KnownFault("The ingress sends requests to a lost node until it is NotReady.", 120)}
+STARVED_CPUS = 0.2
+
+
+def partition_node(soak: Soak) -> None:
+    """Drop all packets of a server with a replica of the site, until Kubernetes has noticed."""
+    node = soak.random.choice(soak.model.members)
+    soak.place_site_replica(node)
+
+    def has_noticed() -> bool:
+        try:
+            return not is_ready(soak.workload.request_api("GET", f"/api/v1/nodes/{node}"))
+        except OSError:
+            return False
+
+    with isolate_nodes(node):
+        soak.wait_for(f"{node} is NotReady", has_noticed)
+    soak.wait_until_ready()
+
+
+def flush_firewall(soak: Soak) -> None:
+    """Delete every firewall rule of a server with a replica of the site."""
+    node = soak.random.choice(soak.model.members)
+    soak.place_site_replica(node)
+    pods = soak.list_pods(SITE)
+    run_on_server(node, "nft flush ruleset")
+    soak.wait_for_workload()
+    assert soak.list_pods(SITE) == pods
+    run_on_server(node, "ufw --force enable")
+    soak.wait_until_ready()
+
+
+def starve_cpu(soak: Soak) -> None:
+    """Apply a change while one server gets a fraction of a CPU. The change may be slow, but must succeed."""
+    node = soak.random.choice(soak.model.members)
+    current = soak.inspect_components(node)[catalog.SCHEDULER]["Args"]
+    soak.edit_spec(components={catalog.SCHEDULER: {"args": {"v": "2" if "--v=1" in current else "1"}}})
+    docker.run("update", f"--cpu-quota={int(STARVED_CPUS * 100_000)}", node)
+    try:
+        soak.user.run(APPLY)
+    finally:
+        docker.run("update", "--cpu-quota=-1", node)
+    assert soak.inspect_components(node)[catalog.SCHEDULER]["Args"] != current
+    soak.wait_until_ready()
+
+
+def cut_all_power(soak: Soak) -> None:
+    cut_power(*soak.model.members)
+    power_on(*soak.model.members)
+    soak.wait_until_ready()
+
+
+def restart_daemons(soak: Soak) -> None:
+    """Kill the controller and all agents, and restart one server's Docker, as a package upgrade does."""
+    with soak.expect_no_restart():
+        for node in soak.model.members:
+            names = "fairlead-agent fairlead-controller" if node == soak.model.controller else "fairlead-agent"
+            run_on_server(node, f"kill -KILL $(docker inspect -f '{{{{.State.Pid}}}}' {names})")
+        run_on_server(soak.random.choice(soak.model.members), "systemctl restart docker")
+        soak.wait_until_ready()
+
+
+STEPS = [
+    Step("partition", partition_node, NODE_LOSS_LIMITS | {Probe.PORT: 180, Probe.VOLUME: 240}, SLOW_FAILOVER),
+    Step("firewall-flush", flush_firewall, dict.fromkeys(Probe, 60) | {Probe.API: 0}),
+    Step("starved-cpu", starve_cpu),
+    Step("power-loss", cut_all_power, dict.fromkeys(Probe, 420)),
+    Step("restart-daemons", restart_daemons),
+]

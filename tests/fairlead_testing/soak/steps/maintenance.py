@@ -1,0 +1,91 @@
+"""Routine changes: a rolling reboot, an upgrade of the agents, and a new version of the site's chart."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from uuid import uuid4
+
+from fairlead_testing.lab.agent_images import CRASH_AFTER_CONNECTING, build_agent_variant
+from fairlead_testing.lab.systemd_servers import read_boot_id, run_on_server
+from fairlead_testing.soak.application import SITE, build_budget
+from fairlead_testing.soak.cluster import APPLY, CLUSTER, Soak
+from fairlead_testing.soak.history import Check, KnownFault, Probe, check_waves
+from fairlead_testing.soak.step import Step
+
+DRAIN_LIMITS = {Probe.VOLUME: 300}
+"""A pod with a local volume cannot move, so it is down while its node is drained."""
+EARLY_WAVE = {Check.EARLY_WAVE: KnownFault("A wave does not wait for the pods that the previous wave evicted.")}
+
+
+@contextmanager
+def watch_waves(soak: Soak) -> Iterator[None]:
+    """Check that each drain in the block waits for the workload. The store's node is not the last to be drained."""
+    first, *_, last = sorted(soak.model.members)
+    if soak.find_volume_node() == last:
+        soak.move_volume(first)
+    started = time.time()
+    yield
+    history = soak.workload.history
+    history.problems += check_waves([sample for sample in history.samples if sample.time > started])
+
+
+@contextmanager
+def block_drains(soak: Soak) -> Iterator[str]:
+    """Let the site's PodDisruptionBudget allow no eviction during the block, and yield its name."""
+
+    def require_pods(count: int) -> None:
+        soak.apply_objects(build_budget(count))
+        soak.kubectl(f"wait poddisruptionbudget/{SITE} --for=jsonpath={{.status.desiredHealthy}}={count}")
+
+    require_pods(2)
+    try:
+        yield f"default/{SITE}"
+    finally:
+        require_pods(1)
+
+
+def reboot_nodes(soak: Soak) -> None:
+    command = f"fairlead node reboot --cluster {CLUSTER} --yes"
+    boot_ids = set(map(read_boot_id, soak.model.members))
+    with block_drains(soak) as budget:
+        assert budget in soak.user.run(command, 1)
+    soak.user.run(f"{command} --if-required")
+    assert set(map(read_boot_id, soak.model.members)) == boot_ids
+    with watch_waves(soak):
+        soak.user.run(command)
+    assert set(map(read_boot_id, soak.model.members)) & boot_ids == set()
+
+
+def upgrade_agents(soak: Soak) -> None:
+    """Try an image that crashes on the canary, and then upgrade to one that works."""
+    with soak.expect_no_restart():
+        with build_agent_variant(f"crashing-{uuid4().hex[:8]}", CRASH_AFTER_CONNECTING) as image:
+            soak.push_image(image)
+        soak.user.run(f"fairlead agents upgrade --image {image} --yes", 1)
+        assert _list_upgrade_states(soak) == ["pending", "pending", "rolled-back"]
+        with build_agent_variant(f"next-{uuid4().hex[:8]}") as image:
+            soak.push_image(image)
+        soak.user.run(f"fairlead agents upgrade --image {image} --yes")
+        assert _list_upgrade_states(soak) == ["upgraded"] * 3
+    for node in soak.model.members:
+        assert image in run_on_server(node, "docker inspect -f '{{.Config.Entrypoint}}' fairlead-agent")
+
+
+def upgrade_chart(soak: Soak) -> None:
+    soak.model.site_version += 1
+    soak.publish_site()
+    with soak.expect_no_restart():
+        soak.user.run(APPLY)
+
+
+def _list_upgrade_states(soak: Soak) -> list[str]:
+    return sorted(node["state"].replace("_", "-") for node in soak.user.json("fairlead agents status")["nodes"])
+
+
+STEPS = [
+    Step("reboot", reboot_nodes, DRAIN_LIMITS | {Probe.PORT: 400}, EARLY_WAVE),
+    Step("agent-upgrade", upgrade_agents),
+    Step("chart-upgrade", upgrade_chart),
+]

@@ -1,0 +1,104 @@
+"""The replacement of a running server, and the loss of the controller's server."""
+
+from __future__ import annotations
+
+import re
+
+from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
+from fairlead_testing.lab.lost_server import can_take_over, format_takeover
+from fairlead_testing.lab.systemd_servers import cut_power, enable_ufw, get_server_address, power_on, run_on_server
+from fairlead_testing.soak.application import CLAIM, format_image
+from fairlead_testing.soak.checks import assert_cluster_is_settled
+from fairlead_testing.soak.cluster import CLUSTER, LAB, Soak
+from fairlead_testing.soak.history import Check, KnownFault, Probe, Problem
+from fairlead_testing.soak.step import Step
+from fairlead_testing.soak.steps.faults import NODE_LOSS_LIMITS, SLOW_FAILOVER
+
+
+def replace_running_node(soak: Soak) -> None:
+    """Move the volume to a new server, which then replaces the volume's previous node."""
+    old = soak.random.choice([node for node in soak.model.members if node != soak.model.controller])
+    if soak.find_volume_node() != old:
+        soak.move_volume(old)
+    new = _add_spare_server(soak)
+    command = f"fairlead node replace {old} --with {new}"
+    assert CLAIM in soak.user.read_output(f"{command} --dry-run")
+    soak.move_volume(new)
+    soak.swap_member(old, new)
+    soak.user.run(f"{command} --yes {old}")
+    assert_cluster_is_settled(soak)
+    soak.reinstall_server(old)
+    soak.user.run(f"fairlead kubeconfig {CLUSTER} --merge")
+
+
+def take_over(soak: Soak) -> None:
+    """Follow the runbook for the loss of the first server, which also has the volume. Then let that server return."""
+    lost = soak.model.controller
+    survivors = [node for node in soak.model.members if node != lost]
+    survivor = soak.random.choice(survivors)
+    if soak.find_volume_node() != lost:
+        soak.move_volume(lost)
+    soak.place_site_replica(lost)
+    backed_up = soak.back_up_volume()
+    unused_image = f"{format_image(soak.model.site_version)}-unused"
+    soak.push_image(f"{format_image(soak.model.site_version)} --as {unused_image}")
+    soak.wait_for("the survivors store the controller's backup", lambda: all(map(can_take_over, survivors)))
+    soak.user.run(format_takeover(survivor), 1)
+    run_on_server(survivor, "test ! -e /var/lib/fairlead-controller")
+
+    with soak.expect_no_restart(*survivors):
+        cut_power(lost)
+        assert re.search(r"fairlead controller --host \S+ restore", soak.user.run("fairlead status", 1))
+        assert f"fairlead node replace {lost}" in soak.user.run(format_takeover(survivor))
+    soak.model.controller = survivor
+    _push_lost_images(soak, unused_image)
+    new = _add_spare_server(soak)
+    soak.swap_member(lost, new)
+    soak.user.run(f"fairlead node replace {lost} --with {new} -y")
+    soak.user.run("fairlead volume restore --missing -y")
+    soak.allow_rollback(Probe.VOLUME, backed_up)
+    assert_cluster_is_settled(soak)
+    _expect_harmless_return(soak, lost)
+    soak.reinstall_server(lost)
+
+
+def _add_spare_server(soak: Soak) -> str:
+    node = soak.model.spare
+    enable_ufw(node)
+    (soak.user.home / "policy.json").write_text('{"reboot": true}')
+    command = f"fairlead node add {node} --cluster {CLUSTER} --node-policy policy.json {INSTALL_OPTIONS}"
+    soak.installed.follow_firewall_advice(command)
+    soak.user.run(command)
+    return node
+
+
+def _push_lost_images(soak: Soak, unused_image: str) -> None:
+    references = {image["reference"] for image in soak.user.json("fairlead images ls")["images"]}
+    pushed = [format_image(version) for version in range(1, soak.model.site_version + 1)]
+    lost = [image for image in (*pushed, unused_image) if not any(item.endswith(image) for item in references)]
+    if lost:
+        soak.workload.history.problems.append(Problem(Check.LOST_IMAGES, f"the registry has lost {lost}"))
+    for image in set(lost) - {unused_image}:
+        soak.push_image(image)
+
+
+def _expect_harmless_return(soak: Soak, node: str) -> None:
+    """Start the replaced server. Its controller must stay idle, and its agent must stop the components."""
+    with soak.expect_no_restart():
+        power_on(node)
+        marker = "cat /var/lib/fairlead-controller/replaced-by || true"
+        replaced_by = soak.wait_for("the old controller is idle", lambda: run_on_server(node, marker))
+        assert replaced_by == get_server_address(LAB, soak.model.controller)
+        running = "docker ps -q --filter name=fairlead-kube --filter name=fairlead-etcd"
+        soak.wait_for("the old components stop", lambda: not run_on_server(node, running))
+
+
+STEPS = [
+    Step("replace-node", replace_running_node, {Probe.VOLUME: 240}),
+    Step(
+        "takeover",
+        take_over,
+        NODE_LOSS_LIMITS | {Probe.PORT: 600, Probe.VOLUME: 900},
+        SLOW_FAILOVER | {Check.LOST_IMAGES: KnownFault("A pushed image has no copy on another server.")},
+    ),
+]

@@ -1,0 +1,174 @@
+"""The clients of the soak test, which run in threads on this machine and record every request.
+
+Each server has one visitor, who starts at that server's address. One client writes to the Kubernetes API, one writes
+to the volume, and one samples the cordons. `addresses` acts as the site's DNS records: a step changes it when the user
+would. The threads only append to the current history, so a step can read it or start a new one at any time.
+"""
+
+from __future__ import annotations
+
+import http.client
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+from fairlead_controller.plan import ports
+from fairlead_testing.lab.busy_client import ApiServerClient, build_tls_context
+from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials
+from fairlead_testing.soak.application import REPLICAS, SITE, SITE_HOST, STORE_HOST
+from fairlead_testing.soak.history import PERIOD_SECONDS, History, Probe, Request, Sample
+
+WRITES_NAMESPACE = "writes"
+CONNECT_TIMEOUT_SECONDS = 3
+RESPONSE_TIMEOUT_SECONDS = 10
+REQUEST_ERRORS = (OSError, http.client.HTTPException)
+_CONFIG_MAPS = f"/api/v1/namespaces/{WRITES_NAMESPACE}/configmaps"
+
+
+class Workload:
+    """The clients, and the history of the current step."""
+
+    def __init__(self, addresses: Sequence[str], kubeconfig: Path) -> None:
+        self.addresses = list(addresses)
+        self.history = History()
+        self._api_position = 0
+        self._tls_context: ssl.SSLContext
+        self.load_credentials(kubeconfig)
+
+    def load_credentials(self, kubeconfig: Path) -> None:
+        """Use the certificates of a static kubeconfig from now on."""
+        self._tls_context = build_tls_context(read_kubeconfig_credentials(kubeconfig))
+
+    def finish_history(self) -> History:
+        """Return the history so far, and start a new one."""
+        history, self.history = self.history, History()
+        return history
+
+    def is_served(self, since: float) -> bool:
+        """Return whether every probe's latest requests have succeeded, and started after `since`."""
+        for probe in Probe:
+            requests = [item for item in self.history.requests if item.probe == probe and item.started > since]
+            count = 2 * len(self.addresses)
+            if len(requests) < count or any(request.error for request in requests[-count:]):
+                return False
+        return True
+
+    def request_api(self, method: str, path: str, content: Any = None) -> Any:
+        """Send a request to the API server that responded last, and then once to each of the others."""
+        errors = []
+        for _ in self.addresses:
+            position = self._api_position
+            url = ports.format_url(self.addresses[position], ports.APISERVER)
+            try:
+                return ApiServerClient(url, self._tls_context, keep_alive=False).request_json(method, path, content)
+            except REQUEST_ERRORS as error:
+                if errors and str(error).startswith("409"):  # The previous attempt has created the object.
+                    return None
+                errors.append(f"{url}: {error!r}")
+                self._api_position = (position + 1) % len(self.addresses)
+        raise OSError(", ".join(errors))
+
+    def load_page(self, position: int = 0, path: str = "/") -> str:
+        """Return a page of the site."""
+        page = self._send_http(position, SITE_HOST, "GET", path)
+        if not page.startswith(SITE):
+            raise OSError(f"another application responded: {page[:40]!r}")
+        return page.strip()
+
+    def take_sample(self) -> Sample:
+        """Read the cordons and the pods' readiness."""
+        nodes = self.request_api("GET", "/api/v1/nodes?fieldSelector=spec.unschedulable=true")["items"]
+        pods = self.request_api("GET", "/api/v1/namespaces/default/pods?labelSelector=app")["items"]
+        ready = [pod["metadata"]["labels"]["app"] for pod in pods if is_ready(pod)]
+        is_complete = all(ready.count(name) >= count for name, count in REPLICAS.items())
+        return Sample(time.time(), frozenset(node["metadata"]["name"] for node in nodes), is_complete)
+
+    @contextmanager
+    def run(self) -> Iterator[None]:
+        """Run the clients for the duration of the block."""
+        stop = threading.Event()
+
+        def repeat(client: Callable[[], None], seconds: float) -> None:
+            while not stop.wait(seconds):
+                client()
+
+        visitors = [(partial(self._visit, position), PERIOD_SECONDS) for position in range(len(self.addresses))]
+        clients = [
+            *visitors,
+            (partial(self._record, Probe.SERVICE, lambda _: self.load_page(path="/service")), PERIOD_SECONDS),
+            (partial(self._record, Probe.VOLUME, self._store_record, is_write=True), PERIOD_SECONDS),
+            (partial(self._record, Probe.API, self._create_config_map, is_write=True), PERIOD_SECONDS),
+            (self._record_sample, 2 * PERIOD_SECONDS),
+        ]
+        with ThreadPoolExecutor(len(clients)) as pool:
+            threads = [pool.submit(repeat, *client) for client in clients]
+            try:
+                yield
+            finally:
+                stop.set()
+            for thread in threads:
+                thread.result()
+
+    def _record(self, probe: Probe, send: Callable[[str], object], is_write: bool = False) -> None:
+        key = f"{probe}-{uuid4().hex}" if is_write else ""
+        started = time.time()
+        error = ""
+        try:
+            send(key)
+        except REQUEST_ERRORS as failure:
+            error = f"{type(failure).__name__}: {failure}"
+        self.history.requests.append(Request(probe, started, time.time(), error, key))
+
+    def _record_sample(self) -> None:
+        with suppress(*REQUEST_ERRORS):  # The API probe records the outage.
+            sample = self.take_sample()
+            self.history.samples.append(sample)
+
+    def _visit(self, position: int) -> None:
+        self._record(Probe.PORT, lambda _: _connect(self.addresses[position]).close())
+        self._record(Probe.SITE, lambda _: self.load_page(position))
+
+    def _store_record(self, key: str) -> None:
+        self._send_http(0, STORE_HOST, "PUT", f"/records/{key}", f"{key}\n")
+
+    def _create_config_map(self, key: str) -> None:
+        self.request_api("POST", _CONFIG_MAPS, {"metadata": {"name": key}})
+
+    def _send_http(self, position: int, host: str, method: str, path: str, body: str | None = None) -> str:
+        """Send a request once, to the first server from `position` on that accepts the connection."""
+        for address in self.addresses[position:] + self.addresses[:position]:
+            try:
+                connection = _connect(address)
+            except OSError:
+                continue
+            with closing(connection):
+                connection.request(method, path, body, {"Host": host})
+                response = connection.getresponse()
+                text = response.read().decode(errors="replace")
+            if response.status >= http.client.MULTIPLE_CHOICES:
+                raise OSError(f"HTTP {response.status} from {address}")
+            return text
+        raise OSError("no server accepts connections")
+
+
+def is_ready(item: dict[str, Any]) -> bool:
+    """Return whether a Pod or a Node is Ready, and is not being deleted."""
+    conditions = {condition["type"]: condition["status"] for condition in item["status"].get("conditions", ())}
+    return conditions.get("Ready") == "True" and "deletionTimestamp" not in item["metadata"]
+
+
+def _connect(address: str) -> http.client.HTTPConnection:
+    connection = http.client.HTTPConnection(address, timeout=CONNECT_TIMEOUT_SECONDS)
+    try:
+        connection.connect()
+    except OSError as error:
+        raise OSError(f"{address}: {error}") from error
+    connection.sock.settimeout(RESPONSE_TIMEOUT_SECONDS)
+    return connection

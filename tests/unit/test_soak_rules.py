@@ -1,0 +1,104 @@
+"""The rules that judge the history of a soak step, and the order of the steps."""
+
+import pytest
+
+from fairlead_testing.soak.history import (
+    PERIOD_SECONDS,
+    Check,
+    History,
+    KnownFault,
+    Probe,
+    Problem,
+    Request,
+    Rollback,
+    Sample,
+    check_drains,
+    check_errors,
+    check_waves,
+    check_writes,
+    list_failures,
+    measure_error_seconds,
+)
+from fairlead_testing.soak.step import order_steps
+from fairlead_testing.soak.steps import STEPS
+
+SUCCESSES = [Request(probe, 0, 1) for probe in Probe]
+
+
+def list_codes(problems):
+    return [problem.code for problem in problems]
+
+
+def build_samples(*states):
+    return [Sample(time, frozenset(cordoned), is_ready) for time, (cordoned, is_ready) in enumerate(states)]
+
+
+def test_overlapping_failures_count_once_and_pauses_do_not_count():
+    failures = [
+        Request(Probe.SITE, started, ended, "timeout") for started, ended in ((50, 50), (0, 10), (2, 4), (5, 15))
+    ]
+    assert measure_error_seconds(failures) == 15 + 2 * PERIOD_SECONDS
+
+
+@pytest.mark.parametrize(
+    ("limits", "codes"), [({}, [Probe.SITE]), ({Probe.API: 60}, [Probe.SITE]), ({Probe.SITE: 1}, [])]
+)
+def test_one_failed_request_needs_a_limit_for_its_probe(limits, codes):
+    assert list_codes(check_errors(History([*SUCCESSES, Request(Probe.SITE, 5, 5, "HTTP 404")]), limits)) == codes
+
+
+def test_a_client_that_stopped_is_a_problem():
+    assert list_codes(check_errors(History(SUCCESSES[1:]), {})) == [Check.IDLE_PROBE]
+
+
+@pytest.mark.parametrize(
+    ("rollbacks", "codes"),
+    [
+        ([], [Check.LOST_WRITES]),
+        ([Rollback(Probe.VOLUME, 10.5, 20)], []),
+        ([Rollback(Probe.VOLUME, 12, 20)], [Check.LOST_WRITES]),
+        ([Rollback(Probe.VOLUME, 0, 9)], [Check.LOST_WRITES]),
+        ([Rollback(Probe.API, 0, 20)], [Check.LOST_WRITES]),
+    ],
+    ids=["no restore", "during the backup", "before the backup", "after the restore", "restore of other data"],
+)
+def test_only_a_restore_of_an_earlier_backup_may_discard_a_write(rollbacks, codes):
+    writes = [Request(Probe.VOLUME, 1, 2, key="kept"), Request(Probe.VOLUME, 10, 11, key="dropped")]
+    assert list_codes(check_writes(writes, {"kept"}, rollbacks)) == codes
+
+
+def test_a_failed_write_is_not_acknowledged():
+    history = History([Request(Probe.API, 0, 1, "timeout", "unknown"), Request(Probe.API, 1, 2, key="stored")])
+    assert [write.key for write in history.list_acknowledged()] == ["stored"]
+
+
+def test_two_cordons_at_once_are_a_problem():
+    assert check_drains(build_samples(("a", True), ("b", True))) == []
+    assert list_codes(check_drains(build_samples(("a", True), ("ab", True)))) == [Check.PARALLEL_DRAINS]
+
+
+def test_a_drain_must_wait_for_the_pods_of_the_previous_drain():
+    assert check_waves(build_samples(("", True), ("a", False), ("", False), ("", True), ("b", False))) == []
+    assert list_codes(check_waves(build_samples(("", True), ("a", False), ("b", False)))) == [Check.EARLY_WAVE]
+
+
+@pytest.mark.parametrize(
+    ("problems", "failures"),
+    [
+        ([Problem(Probe.SITE, "", 60)], 0),
+        ([], 1),
+        ([Problem(Probe.SITE, "", 121)], 1),
+        ([Problem(Probe.SITE, "", 60), Problem(Check.LOST_WRITES, "")], 1),
+    ],
+    ids=["as known", "fixed", "worse", "another problem"],
+)
+def test_a_known_fault_is_strict_and_hides_nothing_else(problems, failures):
+    assert len(list_failures(problems, {Probe.SITE: KnownFault("slow failover", 120)})) == failures
+
+
+def test_a_seed_fixes_an_order_of_all_steps_that_respects_their_dependencies():
+    orders = [[step.name for step in order_steps(STEPS, seed)] for seed in (*range(20), 0)]
+    assert orders[0] == orders[-1] != orders[1]
+    for names in orders:
+        assert sorted(names) == sorted(step.name for step in STEPS)
+        assert all(names.index(step.after) < names.index(step.name) for step in STEPS if step.after)
