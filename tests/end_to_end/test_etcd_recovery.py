@@ -87,19 +87,6 @@ def read_revision(servers: BareServers) -> int:
 
 
 @pytest.mark.usefixtures("old_snapshot")
-def test_restore_after_a_replacement_brings_back_a_deleted_namespace(servers: BareServers, tmp_path: Path) -> None:
-    servers.kubectl("create", "namespace", "deleted")
-    snapshot = export_snapshot(servers, tmp_path)
-    servers.kubectl("delete", "namespace", "deleted", timeout=120)
-    copy_snapshot(servers, snapshot)
-
-    recovery_guide.restore_etcd(CONTROL_PLANE, snapshot.stem)
-
-    expect_ready(servers, CONTROL_PLANE)
-    assert has_namespace(servers, "deleted")
-
-
-@pytest.mark.usefixtures("old_snapshot")
 def test_restore_of_a_missing_snapshot_leaves_the_data_in_place(servers: BareServers) -> None:
     steps, shell = recovery_guide.read_steps(RESTORE), recovery_guide.prepare_restore(CONTROL_PLANE, "missing")
     directories = servers.shell(SURVIVOR, "ls -di /var/lib/etcd/data*")

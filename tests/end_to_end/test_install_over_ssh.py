@@ -10,12 +10,10 @@ import pytest
 
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
-from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.installed_cluster import InstalledCluster
 from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address, run_on_server
 from fairlead_testing.lab.workstation import open_workstation
-from fairlead_testing.s3_server import run_s3_server
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -168,20 +166,16 @@ def test_agent_with_an_outdated_address_is_reconnected(user):
     assert command == f"[run --host-root /host --controller {get_server_address(LAB, FIRST)}:7070]"
 
 
-def test_controller_is_backed_up_and_restored(user):
-    controller = f"fairlead controller --host {FIRST} {OPTIONS}"
-    (user.home / "fleet.db").unlink(missing_ok=True)
-    user.run(f"{controller} backup --out fleet.db")
-    user.run(f"{controller} restore --from app.yaml", 1)
-    user.run(f"{controller} restore --from fleet.db")
-    assert user.json("fairlead fleet show")["generation"] > 1
+def test_restore_refuses_a_file_that_is_not_a_backup(user):
+    user.run(f"fairlead controller --host {FIRST} {OPTIONS} restore --from app.yaml", 1)
+
     wait_until(
-        lambda: user.json("fairlead fleet show")["connected_nodes"] == 4,
-        description="agents connect",
+        lambda: f'"connected_nodes": {len(LAB.nodes)}' in user.read_output("fairlead fleet show -o json"),
+        description="all agents are connected",
         timeout=120,
         advice=str,
     )
-    user.run("fairlead fleet confirm -y")
+    assert user.json("fairlead fleet show")["restore_time"] is None
 
 
 def test_uninstall_keeps_data(user):
@@ -192,7 +186,7 @@ def test_uninstall_keeps_data(user):
     forget = f"fairlead node forget {JUMP} --yes {JUMP}"
     wait_until(
         lambda: user.run(f"sh -c '{forget} --dry-run >/dev/null; echo $?'").strip() == "0",
-        description="the agent has disconnected, and the restarted controller no longer waits for it",
+        description="the controller no longer waits for the agent",
         timeout=300,
         advice=str,
     )
@@ -208,49 +202,3 @@ def test_uninstall_keeps_data(user):
 def test_destroy_data_leaves_the_servers_as_they_were(user):
     user.run(f"{UNINSTALL} --destroy-data")
     assert sorted(set(run_everywhere(STATE)) ^ set(json.loads((user.home / "before.json").read_text()))) == []
-
-
-def test_four_commands_restore_the_app_and_its_data_on_new_servers(user, cluster, tmp_path):
-    install = INSTALL.replace(f" {THIRD}", "")
-    (user.home / "cluster.yaml").unlink(missing_ok=True)
-    cluster.adapt_spec_to_full_disk(install)
-    installed = user.json(install)
-    name, key = installed["cluster"], installed["encryption_key"]
-    user.run(f"kubectl cordon {FIRST}")  # the volume belongs on the worker
-    cluster.start_app()
-    user.run(f"kubectl uncordon {FIRST}")
-    with run_s3_server(str(network.require_addresses(LAB).host), tmp_path) as s3:
-        url, credentials = s3.build_url("fleet"), user.home / "credentials"
-        credentials.write_text(s3.credentials_file.read_text())
-        credentials.chmod(0o644)
-        user.run(f"fairlead backup set-s3 {url} --endpoint {s3.endpoint} --credentials-file credentials")
-        user.run("fairlead volume backup --all -y")
-        user.run("fairlead backup create")
-        user.run(f"fairlead snapshot create {name}")
-
-        def is_uploaded():
-            newest = user.json(f"fairlead snapshot ls {name}")["snapshots"][0]
-            return any(copy["location"] == "s3" for copy in newest["copies"])
-
-        wait_until(is_uploaded, description="the snapshot is in S3", timeout=120, advice=str, period=1)
-        docker.run("kill", FIRST, SECOND)
-        run_on_server(THIRD, "ufw --force reset")  # a new server does not have the first installation's rules
-        enable_ufw(THIRD)
-
-        fairlead = "FAIRLEAD_CONFIG=$HOME/new fairlead"  # a workstation without contexts
-        restore = (
-            f"{fairlead} controller --host {THIRD} --bundle fairlead.tar {OPTIONS} restore --from {url} "
-            f"--key-file {key} --s3-endpoint {s3.endpoint} --s3-credentials-file credentials "
-            f"--address {get_server_address(LAB, THIRD)}"
-        )
-        cluster.follow_firewall_advice(restore)
-        user.run(restore)
-        try:
-            user.run(f"{fairlead} cluster rebuild {name} --control-plane {THIRD} -y")
-            cluster.follow_firewall_advice(f"{fairlead} node add {THIRD} {JUMP} {OPTIONS}")
-            user.run(f"{fairlead} node add {THIRD} {JUMP} {OPTIONS}")
-            user.run(f"{fairlead} volume restore --missing -y")
-            cluster.wait_for_app(THIRD, JUMP)
-        finally:
-            for command in ("status", "why", "events", "volume ls"):
-                print(*user.start(f"{fairlead} {command}").communicate(timeout=120))

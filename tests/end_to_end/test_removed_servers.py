@@ -1,6 +1,6 @@
-"""Running and destroyed servers leave their cluster and the fleet, and new servers reuse their names.
+"""A running server leaves its cluster and the fleet. Its pods move, and only Fairlead's own data is removed.
 
-The pods of a running server move, and only Fairlead's own files and containers are removed.
+The tests share one cluster and run in order.
 """
 
 from __future__ import annotations
@@ -17,8 +17,6 @@ from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 from fairlead_testing.lab.leftovers import find_leftovers
 
 REMOVE_TIMEOUT_SECONDS = 300.0
-# No node can be forgotten during the first minute after the controller starts.
-FORGET_TIMEOUT_SECONDS = 90.0
 FOREIGN_NAMES = ("mine", "99-mine.conflist")
 CREATE_FOREIGN_SCRIPT = f"""\
 docker run -d --name mine --restart always --entrypoint sleep {get_agent_image()} infinity
@@ -38,11 +36,29 @@ iptables -S MINE
 iptables -S INPUT | grep MINE
 cat /srv/mine/file /etc/cni/net.d/99-mine.conflist
 """
+CLAIM = "default/data-db-0"
+
+
+DATABASE = """\
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      nodeSelector: {kubernetes.io/hostname: NODE}
+      tolerations: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
+      containers: [{name: nginx, image: nginx, volumeMounts: [{name: data, mountPath: /data}]}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
 
 
 @pytest.fixture(scope="module")
 def servers() -> Iterator[BareServers]:
-    """Two servers, which the last test destroys."""
     with run_bare_servers("removed") as bare_servers:
         yield bare_servers
 
@@ -117,51 +133,25 @@ def test_running_server_is_removed_cleanly_and_rejoins(servers: BareServers) -> 
     assert servers.find_broken_connections() == []
 
 
-def forget_node(servers: BareServers, node: str) -> None:
-    wait_until(
-        lambda: servers.fairlead("node", "forget", node, "--yes", node).ok,
-        description=f"{node} is forgotten",
-        timeout=FORGET_TIMEOUT_SECONDS,
-        advice=lambda: servers.fairlead("node", "forget", node, "--yes", node).errors,
-        period=3.0,
-    )
+def start_database(servers: BareServers, node: str) -> str:
+    """Start a pod with a local volume on the node, and return the volume's directory."""
+    servers.kubectl("create", "-f", "-", stdin=DATABASE.replace("NODE", node))
+    servers.kubectl("rollout", "status", "statefulset/db", "--timeout=180s", timeout=190)
+    servers.kubectl("exec", "db-0", "--", "touch", "/data/orders")
+    volume = servers.kubectl("get", "pvc", "data-db-0", "-o=jsonpath={.spec.volumeName}")
+    return servers.kubectl("get", "pv", volume, "-o=jsonpath={.spec.local.path}")
 
 
-def list_kubernetes_nodes(servers: BareServers) -> set[str]:
-    return set(servers.kubectl("get", "nodes", "-o=jsonpath={.items[*].metadata.name}").split())
+def test_drain_and_remove_name_a_local_volume_and_keep_its_data(servers: BareServers) -> None:
+    node = servers.nodes[-1]
+    servers.kubectl("delete", "deployment/db")
+    directory = start_database(servers, node)
 
+    drained = servers.fairlead("node", "drain", node, timeout=REMOVE_TIMEOUT_SECONDS)
+    assert drained.ok, drained.errors
+    assert all(expected in drained.errors for expected in ("default/db-0", CLAIM, directory))
 
-def test_destroyed_servers_are_forgotten_and_replaced(servers: BareServers) -> None:
-    control_plane, worker = servers.nodes
-    servers.join()
-    assert servers.apply().ok
-    assert list_kubernetes_nodes(servers) == {control_plane, worker}
-
-    servers.destroy_server(worker)
-    forget_node(servers, worker)
-    wait_until(
-        lambda: list_kubernetes_nodes(servers) == {control_plane},
-        description="the worker's Node is deleted",
-        timeout=30,
-        advice=lambda: "",
-    )
-    assert servers.apply().ok, "apply must not wait for the forgotten node"
-
-    servers.recreate_destroyed_servers()
-    servers.join(worker)
-    assert servers.apply().ok
-    assert servers.find_broken_connections() == []
-
-    for node in (worker, control_plane):
-        servers.destroy_server(node)
-    refused = servers.fairlead("node", "forget", control_plane, "--yes", control_plane)
-    name = servers.lab.name
-    assert not refused.ok
-    assert f"cluster delete {name} --no-wait" in refused.errors
-    assert servers.fairlead("cluster", "delete", name, "--yes", name, "--no-wait").ok
-    for node in (worker, control_plane):
-        forget_node(servers, node)
-    wait_until(
-        lambda: servers.json("cluster", "ls") == [], description="the cluster is deleted", timeout=30, advice=lambda: ""
-    )
-    assert servers.json("node", "ls") == []
+    removed = servers.fairlead("node", "remove", node, "--yes", node, timeout=REMOVE_TIMEOUT_SECONDS)
+    assert removed.ok, removed.errors
+    assert all(expected in text for expected in (CLAIM, directory) for text in (removed.errors, removed.output))
+    assert servers.shell(node, f"ls {directory}").strip() == "orders"

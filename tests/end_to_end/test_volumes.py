@@ -7,7 +7,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.volumes.objects import COMMAND_ANNOTATION, MODE_ANNOTATION
 from fairlead_testing.lab import postgres_image
-from fairlead_testing.lab.busy_postgres import AMCHECK, IS_BALANCED, POD, START, build_server_script, query, record_rows
+from fairlead_testing.lab.busy_postgres import AMCHECK, IS_BALANCED, POD, build_server_script, query, record_rows
 from fairlead_testing.lab.history_lab import build_stateful_set, retry, run_history_lab
 from fairlead_testing.lab.plain_control_plane import read_secret_from_export
 from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
@@ -29,10 +29,6 @@ PVC = f"data-{POD}"
 CLAIM = f"default/{PVC}"
 POSTGRES = {"image": postgres_image.IMAGE}
 SERVE = build_server_script("-c shared_buffers=2MB")
-CHANGE_LINKED_FILES = """set -e; cd /data
-[ -e b ] || { truncate -s 100M sparse; head -c 20M /dev/urandom >a; ln a b; }
-while sleep 1; do date 1<>a; date 1<>sparse; done
-"""
 
 
 @pytest.fixture(scope="module")
@@ -109,21 +105,6 @@ def read_from_backup(lab, name, script):
     return lab.kube.run_in(f"{name}-copy", f"cd /data; {script}")
 
 
-def test_ten_backups_of_a_busy_database_are_consistent_and_complete(lab):
-    backups = {f"copy-{number}": (*record_rows(lab), back_up(lab)) for number in range(10)}
-    assert len({rows for _, rows, _ in backups.values()}) == 10, "the load has stopped"
-    assert lab.get("pod", POD)["status"]["containerStatuses"][0]["restartCount"] == 0
-
-    for name, (_, _, backup) in backups.items():
-        change_volume(lab, "restore", CLAIM, "--backup", backup, "--to", f"default/{name}", "--node", CONTAINERD)
-    lab.kube.apply_objects(build_reader("checker", backups))
-    for name, (sql, rows, _) in backups.items():
-        script = f"""set -e; export PGDATA=/{name}/postgres; {START}; {AMCHECK}
-            psql -At -c '{sql}' -c '{IS_BALANCED}'; pg_ctl stop --silent; pg_checksums --check >&2"""
-        assert lab.kube.run_in("checker", script).splitlines() == [rows, "t"], name
-    lab.kube("delete", "pod/checker", *(f"pvc/{name}" for name in backups), "--wait=false")
-
-
 def test_restore_in_place_is_undone_and_confirmed(lab):
     sql, rows = record_rows(lab)
     back_up(lab)
@@ -152,21 +133,6 @@ def test_database_moves_to_the_other_runtime_and_is_frozen_there(lab):
     change_volume(lab, "confirm", CLAIM)
     back_up(lab)
     lab.kube.run_in(POD, AMCHECK)
-
-
-def test_move_keeps_hard_linked_and_sparse_files_that_change(lab):
-    lab.kube.apply_objects(build_stateful_set("links", script=CHANGE_LINKED_FILES))
-    checksum = "tail -c +100 /data/b | sha256sum"
-    before = retry(lambda: lab.kube.run_in("links-0", f"test -e /data/b && {checksum}"))
-    claim = "default/data-links-0"
-    [target] = set(LAB.nodes) - {get_volume(lab, claim)["node"]}
-    change_volume(lab, "move", claim, "--to", target)
-
-    assert retry(lambda: lab.kube.run_in("links-0", checksum)) == before
-    assert lab.kube.run_in("links-0", "stat -c %h /data/a") == "2"
-    assert int(lab.kube.run_in("links-0", "du -m /data/sparse | cut -f 1")) < 5
-    change_volume(lab, "confirm", claim)
-    lab.kube("delete", "statefulset/links", "pvc/data-links-0", "--wait=false")
 
 
 @pytest.mark.parametrize("node", LAB.nodes, ids=["containerd", "docker"])

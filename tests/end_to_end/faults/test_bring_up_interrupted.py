@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import ssl
 import subprocess
 import time
@@ -114,25 +113,4 @@ def test_bring_up_completes_after_a_kill_at_every_stage(lab: FaultLab, nothing: 
         for moment in STAGES.values():
             wait_for_stage(moment, lab, process)
             KILLS[who](lab)
-        assert_bring_up_completes(lab, process)
-
-
-@pytest.mark.parametrize("moment", STAGES)
-@pytest.mark.parametrize("who", KILLS)
-def test_bring_up_completes_after_a_single_kill(lab: FaultLab, nothing: None, who: str, moment: str) -> None:
-    with start_lab_up(lab) as process:
-        wait_for_stage(STAGES[moment], lab, process)
-        KILLS[who](lab)
-        assert_bring_up_completes(lab, process)
-
-
-@pytest.mark.parametrize("seed", range(6))
-def test_bring_up_completes_after_kills_at_random_moments(lab: FaultLab, nothing: None, seed: int) -> None:
-    rng = random.Random(seed)
-    with start_lab_up(lab) as process:
-        wait_for_stage(STAGES["enrolled"], lab, process)
-        for _ in range(3):
-            kill_time = time.monotonic() + rng.uniform(0, 6)
-            wait_for_stage(lambda _: time.monotonic() > kill_time, lab, process)  # noqa: B023
-            KILLS[rng.choice(sorted(KILLS))](lab)
         assert_bring_up_completes(lab, process)

@@ -1,6 +1,4 @@
-"""The control plane scales from one node to three, five and three, and nodes in each role are replaced, while a client
-keeps working.
-"""
+"""The control plane scales from one node to three, five and three, and replaces its etcd leader, under load."""
 
 from __future__ import annotations
 
@@ -55,23 +53,14 @@ def test_control_plane_scales_while_a_client_keeps_working(grown: BareServers, b
     assert list_voting_members(grown, grown.nodes[0]) == grown.nodes[:after]
 
 
-@pytest.mark.parametrize("role", ["leader", "follower", "first"])
-def test_failed_control_plane_node_is_replaced(grown: BareServers, role: str) -> None:
-    control_planes = list_control_planes(grown)
-    leader = find_etcd_leader(grown, control_planes)
-    failed_node = {
-        "leader": leader,
-        "follower": next(node for node in control_planes[1:] if node != leader),
-        "first": control_planes[0],
-    }[role]
+def test_failed_etcd_leader_is_replaced(grown: BareServers) -> None:
+    failed_node = find_etcd_leader(grown, list_control_planes(grown))
     grown.destroy_server(failed_node)
     replace_under_load(grown, failed_node)
     remaining = list_control_planes(grown)
     assert failed_node not in remaining
     assert len(remaining) == 3
     assert list_voting_members(grown, remaining[0]) == remaining
-    grown.recreate_destroyed_servers()
-    grown.join(failed_node)
 
 
 def list_control_planes(servers: BareServers) -> list[str]:

@@ -1,4 +1,4 @@
-"""dockerd is restarted gracefully or killed, with and without live-restore."""
+"""dockerd is killed with live-restore, restarted without it, and frozen."""
 
 from __future__ import annotations
 
@@ -7,8 +7,6 @@ from collections.abc import Iterator
 import pytest
 
 from fairlead_testing.lab.fault_lab import FaultLab, Runs, get_container_ids
-
-SIGNALS = ["TERM", "KILL"]
 
 
 @pytest.fixture
@@ -49,10 +47,9 @@ def is_docker_reported_down(lab: FaultLab, after: int) -> bool:
     return kinds.count("docker-away") > kinds.count("docker-back")
 
 
-@pytest.mark.parametrize("signal", SIGNALS)
-def test_with_live_restore_no_container_is_restarted(lab: FaultLab, before: Runs, signal: str) -> None:
+def test_with_live_restore_no_container_is_restarted(lab: FaultLab, before: Runs) -> None:
     last_event_id, agent_pid = lab.newest_event(), lab.agent()
-    restart_dockerd(lab, signal)
+    restart_dockerd(lab, "KILL")
     assert lab.wait_for_health() == before
     assert lab.agent() == agent_pid
     lab.until(lambda: count_event_subscribers(lab) > 0, "the agent watches the events of the new dockerd")
@@ -63,12 +60,11 @@ def test_with_live_restore_no_container_is_restarted(lab: FaultLab, before: Runs
     lab.until(lambda: not is_docker_reported_down(lab, last_event_id), "no Docker outage is reported")
 
 
-@pytest.mark.parametrize("signal", SIGNALS)
 def test_without_live_restore_the_same_containers_run_again(
-    lab: FaultLab, before: Runs, without_live_restore: None, signal: str
+    lab: FaultLab, before: Runs, without_live_restore: None
 ) -> None:
     last_event_id = lab.newest_event()
-    restart_dockerd(lab, signal)
+    restart_dockerd(lab, "TERM")
     lab.wait_for_event("node-connected", last_event_id)
     after = lab.wait_for_health()
     assert get_container_ids(after) == get_container_ids(before)

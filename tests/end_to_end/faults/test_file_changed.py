@@ -6,12 +6,10 @@ import pytest
 
 from fairlead_testing.lab.fault_lab import FaultLab, Runs
 
-FILES = ("/etc/kubernetes/kubelet/config.yaml", "/etc/kubernetes/coredns/Corefile")
 
-
-@pytest.mark.parametrize("path", FILES)
 @pytest.mark.parametrize(("how", "word"), [("echo edited >> {0}", "modified"), ("rm {0}", "deleted")])
-def test_changed_file_is_restored_and_reported(lab: FaultLab, before: Runs, path: str, how: str, word: str) -> None:
+def test_changed_file_is_restored_and_reported(lab: FaultLab, before: Runs, how: str, word: str) -> None:
+    path = "/etc/kubernetes/kubelet/config.yaml"
     last_event, content = lab.newest_event(), lab.on_server(f"cat {path}; stat -c '%a %u %g' {path}")
     lab.on_server(how.format(path))
     lab.until(

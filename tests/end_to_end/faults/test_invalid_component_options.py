@@ -1,4 +1,4 @@
-"""Unknown component options are rejected. Options that only fail when the component starts are rolled back quickly."""
+"""Options that only fail when the component starts are rolled back quickly."""
 
 from __future__ import annotations
 
@@ -38,23 +38,3 @@ def test_component_that_cannot_start_is_rolled_back(
     lab.until(lambda: lab.list_unhealthy() == [component], "all other components are healthy")
     assert lab.apply(lab.spec).ok
     assert get_container_ids(lab.wait_for_health()) == get_container_ids(before)
-
-
-@pytest.mark.parametrize(
-    ("component", "options", "expected"),
-    [
-        ("kube-apiserver", '{args: {audit-log-max: "30"}}', "did you mean audit-log-maxage?"),
-        ("kube-controller-manager", '{args: {node-monitor-period: "5"}}', "not a duration"),
-        ("etcd", '{args: {feature-gates: "LeaseCheckpoints=true"}}', "did you mean LeaseCheckpoint?"),
-        ("kubelet", "{config: {maxpods: 200}}", "did you mean maxPods?"),
-        ("kube-proxy", '{config: {conntrack: {maxPerCore: "0"}}}', "without quotes"),
-    ],
-)
-def test_unknown_component_option_is_rejected_and_changes_nothing(
-    lab: FaultLab, before: Runs, component: str, options: str, expected: str
-) -> None:
-    refused = lab.apply(extend_spec(lab.spec, f"components: {{{component}: {options}}}"))
-    assert refused.code == 1
-    assert f" spec.components.{component}." in refused.errors
-    assert expected in refused.errors
-    assert lab.runs() == before

@@ -3,6 +3,7 @@
 import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead_cli.install.checks import check_fleet
 from fairlead_cli.install.takeover.next_steps import list_repair_commands
 from fairlead_cli.install.takeover.survivor import Survivor, check_survivor
 from fairlead_testing.install_servers import build_server
@@ -62,3 +63,12 @@ def test_repair_commands_depend_on_the_quorum(roles, selector, verbs):
     ]
     commands = list_repair_commands(cluster, nodes)
     assert [command.split()[2] for command in commands if not command.startswith("#")] == verbs.split()
+
+
+def test_install_on_the_survivors_creates_no_fleet_and_names_the_takeover():
+    survivors = [build_server(number, node_fleet="ours", **NODE) for number in (2, 3)]
+
+    failures = list(check_fleet(survivors, fleet_id=""))
+
+    assert [(failure.server, failure.check) for failure in failures] == [(server, "fleet") for server in survivors]
+    assert "fairlead controller --host web-2 restore" in failures[0].message

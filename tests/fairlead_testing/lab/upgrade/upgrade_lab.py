@@ -1,21 +1,17 @@
-"""A lab with three control plane nodes and two workers that runs the older of two minor versions.
-
-With FAIRLEAD_KEEP_LABS set, the lab is kept afterward, and the next run continues with it.
-"""
+"""A lab with three control plane nodes and two workers that runs the older of two minor versions."""
 
 from __future__ import annotations
 
 import json
-import os
 import ssl
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-from fairlead_cli.bringup.processes import CommandResult, run_checked
+from fairlead_cli.bringup.processes import run_checked
 from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab import down, product_cli
+from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab, PodRuntime
 from fairlead_controller.plan import catalog, ports
 from fairlead_testing.images.engine_image import get_docker_socket
@@ -23,7 +19,7 @@ from fairlead_testing.lab.bare_servers import BareServers
 from fairlead_testing.lab.busy_client import build_tls_context
 from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials, wait_until_ready
 from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
-from fairlead_testing.lab.upgrade import guide, load, objects
+from fairlead_testing.lab.upgrade import load, objects
 from fairlead_testing.lab.workloads import KubectlUser, write_spec
 
 OLD, NEW = "v1.36.8", "v1.37.2"
@@ -51,11 +47,6 @@ class UpgradeLab(BareServers):
     @property
     def workers(self) -> list[str]:
         return [node for node in self.nodes if node not in self.control_planes]
-
-    @property
-    def recorded_objects(self) -> dict[str, Any]:
-        """The result of `read_objects` from before the first upgrade."""
-        return self._read_record()["objects"]
 
     @property
     def is_prepared(self) -> bool:
@@ -92,7 +83,7 @@ class UpgradeLab(BareServers):
         objects.create_stored_objects(url, self._build_tls_context(), OBJECT_COUNT)
         self.wait_until_serving()
         snapshot = self.json("snapshot", "create", self.name)["name"].rpartition("/")[2]
-        record = {"control_planes": control_planes, "objects": self.read_objects(), "snapshot": snapshot}
+        record = {"control_planes": control_planes, "snapshot": snapshot}
         self._record.write_text(json.dumps(record))
 
     def return_to_old_version(self) -> None:
@@ -113,18 +104,9 @@ class UpgradeLab(BareServers):
             settings["pools"] = DOCKER_POOLS
         return write_spec(self.lab, kubernetes=NEW, **settings)
 
-    def follow_guide(self, command: str, *options: str, spec: Path | None = None, snapshot: str = "") -> CommandResult:
-        """Run the guide's command that starts with `fairlead COMMAND`, and print it with its output."""
-        values = {guide.SPEC_FILE: str(spec), guide.CLUSTER: self.name, guide.SNAPSHOT: snapshot}
-        args = [*guide.read_command(f"fairlead {command}", values), *options]
-        result = self.fairlead(*args, timeout=COMMAND_TIMEOUT_SECONDS)
-        print(f"$ fairlead {' '.join(args)}\n{result.output}{result.errors}", flush=True)
-        return result
-
     def restore(self, snapshot: str) -> None:
         """Restore a snapshot, confirm the restore and wait until the cluster is ready."""
-        result = self.follow_guide("snapshot restore", "--yes", self.name, snapshot=snapshot)
-        assert result.ok, result.errors
+        self.run("snapshot", "restore", snapshot, "--yes", self.name)
         self.run("snapshot", "confirm", self.name)
         self.wait_until_serving()
 
@@ -155,16 +137,6 @@ class UpgradeLab(BareServers):
         wait_until_ready(self, COMMAND_TIMEOUT_SECONDS / 2)
         self.kube("rollout", "status", f"deployment/{objects.WEB}", "--timeout=170s")
 
-    def read_objects(self) -> dict[str, Any]:
-        """Return the stored test objects by kind and name, with all fields including UIDs and resource versions."""
-        text = KubectlUser(self.lab, objects.NAMESPACE)("get", ",".join(objects.RESOURCES), "-o", "json")
-        return {f"{item['kind']}/{item['metadata']['name']}": item for item in json.loads(text)["items"]}
-
-    def list_changed_objects(self) -> list[str]:
-        """Return the test objects that were added, changed or deleted since they were recorded."""
-        before, after = self.recorded_objects, self.read_objects()
-        return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
-
     def list_container_ids(self) -> dict[str, dict[str, str]]:
         """Return the ID of each running component container, by node and component."""
         return {node: dict(map(str.split, self.shell(node, _LIST_CONTAINERS).splitlines())) for node in self.nodes}
@@ -188,17 +160,3 @@ class UpgradeLab(BareServers):
 
     def _build_tls_context(self) -> ssl.SSLContext:
         return build_tls_context(read_kubeconfig_credentials(self.lab.kubeconfig))
-
-
-@contextmanager
-def run_upgrade_lab(name: str) -> Iterator[UpgradeLab]:
-    """Run a prepared lab for the duration of the block."""
-    lab, keep = UpgradeLab(name), bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
-    try:
-        if not (keep and lab.is_prepared):
-            down.remove_lab(lab.lab)
-            lab.prepare()
-        yield lab
-    finally:
-        if not keep:
-            down.remove_lab(lab.lab)
