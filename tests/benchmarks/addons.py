@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
-import subprocess
 
 from benchmarks import idle_usage, lab_servers
 from benchmarks.support.measurement import Measurement, compare_timings
-from fairlead_cli.lab import down, network, product_cli
 from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.workloads import KubectlUser, apply_spec, build_pod
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.controller_process import start_controller
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.workloads import build_pod
 
 LAB, REPEATS = Lab("bench-cloud", 3), 5
 PER_NODE_ADDONS = "network-policies|metallb-speaker"
@@ -22,29 +23,16 @@ NOISE = "for each in {1..32}; do timeout 120 bash -c 'while :; do :; done' & don
 
 def measure() -> list[Measurement]:
     """Create a lab, measure it and delete it."""
-    down.remove_lab(LAB)
-    try:
-        command = [
-            str(product_cli.find_executable("fairlead")),
-            "lab",
-            "up",
-            "--name",
-            LAB.name,
-            "--servers",
-            str(LAB.servers),
-        ]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=900)
+    with run_lab(LAB):
         return measure_lab(LAB)
-    finally:
-        down.remove_lab(LAB)
 
 
 def measure_lab(lab: Lab) -> list[Measurement]:
     """Measure add-on memory and tenant isolation on a running lab."""
     # A lab's first controller also creates the database, so it has Alembic in memory. An installed one does not.
     process.stop_controller(lab)
-    process.start_controller(lab, network.require_addresses(lab))
-    apply_spec(lab, tenants={"quiet": {"cpu": 1}, "noisy": {"cpu": "500m"}})
+    start_controller(lab)
+    LabCluster(lab).apply(tenants={"quiet": {"cpu": 1}, "noisy": {"cpu": "500m"}})
     idle = idle_usage.measure(lab)
     noise = _measure_noisy_neighbor(lab)
     per_node, per_cluster = (
@@ -87,7 +75,8 @@ def _read_container_memory_mib(node: str, names: str) -> float:
 
 
 def _measure_noisy_neighbor(lab: Lab) -> Measurement:
-    quiet, noisy, node = KubectlUser(lab, "quiet"), KubectlUser(lab, "noisy"), lab.nodes[-1]
+    quiet, noisy = map(LabCluster(lab).kubectl.in_namespace, ("quiet", "noisy"))
+    node = lab.nodes[-1]
     quiet.apply_objects(build_pod("work", node, container={"resources": {"requests": {"cpu": 1}}}))
     alone, contended = [], []
     for _ in range(REPEATS):

@@ -8,10 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
 
 from benchmarks.support.measurement import Measurement, compare_timings
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host import docker
+from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import recovery_guide
-from fairlead_testing.lab.backed_up_cluster import BackedUpCluster, run_backed_up_cluster
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.stored_objects import run_cluster_with_objects
+from fairlead_testing.lab.workloads import eventually
 
 NAME, OBJECTS, REPEATS = "bench-backup", 5000, 3
 MARKER = "after-the-snapshot"
@@ -19,10 +21,10 @@ MARKER = "after-the-snapshot"
 
 def measure(repeats: int = REPEATS) -> list[Measurement]:
     """Time each command, and compare the restore with the manual procedure from the documentation."""
-    with run_backed_up_cluster(NAME, 3, OBJECTS) as cluster:
-        cluster.expect_ready(cluster.servers.nodes)
+    with run_cluster_with_objects(Lab(NAME, 3), OBJECTS) as cluster:
+        cluster.wait_until_ready()
         snapshot = cluster.create_snapshot()
-        creations = tuple(_time_call(cluster.create_snapshot) for _ in range(repeats))
+        creations = tuple(_time_call(lambda: cluster.run("snapshot", "create", NAME)) for _ in range(repeats))
         checks = tuple(_time_call(lambda: cluster.run("snapshot", "verify", snapshot)) for _ in range(repeats))
         commands, scripts = [], []
         for _ in range(repeats):
@@ -44,35 +46,31 @@ def _time_call(call: Callable[[], object]) -> float:
     return time.perf_counter() - start
 
 
-def _time_restore(cluster: BackedUpCluster, restore: Callable[[], object]) -> float:
+def _time_restore(cluster: LabCluster, restore: Callable[[], object]) -> float:
     """Return the seconds until a write to the restored data succeeds.
 
     The write creates an object that exists until the restore, so the previous data rejects it.
     """
-    kubectl = cluster.servers.kubectl
+    kubectl = cluster.kubectl
     kubectl.try_run("create", "configmap", MARKER)
     kubectl("get", "configmap", MARKER)
 
     def wait_for_write() -> None:
-        wait_until(
-            lambda: kubectl.try_run("create", "configmap", MARKER, "--request-timeout=2s").ok,
-            description="a write succeeds",
-            timeout=300,
-            advice=lambda: cluster.servers.fairlead("status").output,
-            period=0.5,
+        eventually(
+            lambda: kubectl.try_run("create", "configmap", MARKER, "--request-timeout=2s").ok, "a write succeeds", 300
         )
 
     with ThreadPoolExecutor() as pool:
         restoring = pool.submit(restore)
         seconds = _time_call(wait_for_write)
         restoring.result()
-    cluster.expect_ready(cluster.servers.nodes)
+    cluster.wait_until_ready()
     return seconds
 
 
-def _restore_by_script(cluster: BackedUpCluster, snapshot: str) -> None:
+def _restore_by_script(cluster: LabCluster, snapshot: str) -> None:
     """Copy the snapshot to every node and follow the manual procedure."""
-    nodes, path = cluster.servers.nodes, cluster.servers.lab.directory / f"copy-{uuid4().hex}.db"
+    nodes, path = cluster.nodes, cluster.directory / f"copy-{uuid4().hex}.db"
     cluster.run("snapshot", "export", snapshot, "--out", str(path))
     recovery_guide.run_script(nodes, "mkdir -p /var/lib/etcd/snapshots")
     for node in nodes:

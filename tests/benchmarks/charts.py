@@ -14,9 +14,9 @@ from unittest.mock import patch
 from benchmarks.support.measurement import Measurement, format_value
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.fault_lab import run_lab_command
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import run_lab
 from fairlead_testing.lab.shop_chart import write_chart
-from fairlead_testing.lab.workloads import write_spec
 from fairlead_testing.programs import ensure_helm
 
 LAB = Lab("bench-charts", 1)
@@ -29,14 +29,10 @@ def measure() -> list[Measurement]:
     """Install the same chart alternately with Helm and with Fairlead, then add charts until there are ten."""
     build = [product_cli.find_executable("fairlead"), "images", "build", "helm"]
     subprocess.run(build, check=True, timeout=TIMEOUT_SECONDS)
-    try:
-        started = run_lab_command("up", "--name", LAB.name, "--servers=1", "--addons=basic", timeout=TIMEOUT_SECONDS)
-        assert started.returncode == 0, started.stderr
+    with run_lab(LAB, "--addons=basic"):
         search_path = {"PATH": f"{ensure_helm().parent}{os.pathsep}{os.environ['PATH']}"}
         with tempfile.TemporaryDirectory() as directory, patch.dict(os.environ, search_path):
             return _measure_on_lab(Path(directory))
-    finally:
-        run_lab_command("down", "--name", LAB.name, timeout=TIMEOUT_SECONDS)
 
 
 def _measure_on_lab(directory: Path) -> list[Measurement]:
@@ -61,7 +57,7 @@ def _build_entry(directory: Path, namespace: str) -> dict[str, str]:
 
 
 def _time_fairlead(command: str, entries: list[dict[str, str]]) -> float:
-    spec = str(write_spec(LAB, charts=entries))
+    spec = str(LabCluster(LAB).write_spec(charts=entries))
     return _time(partial(product_cli.run_fairlead, LAB, command, "-f", spec, timeout=TIMEOUT_SECONDS))
 
 

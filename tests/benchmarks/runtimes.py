@@ -10,11 +10,11 @@ from statistics import median
 import docker as docker_sdk
 
 from benchmarks.support.measurement import Measurement
-from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.fault_lab import run_lab_command
-from fairlead_testing.lab.workloads import KubectlUser, apply_spec, build_pod, eventually
+from fairlead_testing.lab.kubectl import Kubectl
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.workloads import build_pod, eventually
 
 LAB = Lab("runtimes", 3)
 NODES = dict(zip(("docker", "containerd"), LAB.nodes[1:], strict=True))
@@ -23,12 +23,10 @@ PODS, ROUNDS, SETTLE_SECONDS, IDLE_SECONDS, BUDGET_FACTOR = 30, 3, 30, 30, 0.9
 
 def measure() -> list[Measurement]:
     """Time the start of pods, and then measure both workers while each runs that many idle pods."""
-    kube = KubectlUser(LAB, "default")
-    try:
-        up = run_lab_command("up", "--name", LAB.name, "--runtime", "containerd", "--addons", "none", timeout=2400)
-        assert up.returncode == 0, up.stdout + up.stderr
-        product_cli.run_fairlead(LAB, "node", "label", NODES["docker"], "runtime=docker")
-        apply_spec(LAB, pools={"docker": {"match": {"runtime": "docker"}, "runtime": "docker"}})
+    with run_lab(LAB, "--runtime=containerd", "--addons=none") as lab:
+        kube = lab.kubectl
+        lab.run("node", "label", NODES["docker"], "runtime=docker")
+        lab.apply(pools={"docker": {"match": {"runtime": "docker"}, "runtime": "docker"}})
         kube.apply_objects(*(build_pod(f"pull-{name}", node) for name, node in NODES.items()))
         starts = []
         for _ in range(ROUNDS):
@@ -41,8 +39,6 @@ def measure() -> list[Measurement]:
         time.sleep(SETTLE_SECONDS)
         cpu = [sample_cpu_percent() for _ in range(ROUNDS)]
         memory = [[read_memory_mib(node) for node in NODES.values()]]
-    finally:
-        run_lab_command("down", "--name", LAB.name, timeout=300)
     return [
         *compare(f"Start {PODS} pods on one node", "s", starts, BUDGET_FACTOR),
         *compare(f"CPU use of a node with {PODS} idle pods", "% of a core", cpu, 1),
@@ -60,7 +56,7 @@ def compare(title: str, unit: str, rounds: list[list[float]], factor: float) -> 
     ]
 
 
-def time_pod_start(kube: KubectlUser, runtime: str) -> float:
+def time_pod_start(kube: Kubectl, runtime: str) -> float:
     """Return the seconds until all pods are Ready. `kubectl wait` would add a delay for each pod."""
     options = {"script": "exec sleep infinity", "container": {"imagePullPolicy": "Never"}, "nodeName": NODES[runtime]}
     pods = [build_pod(f"{runtime}-{number}", **options) for number in range(PODS)]

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 
 from benchmarks.support.measurement import Measurement
-from fairlead_testing.lab.lost_server import cut_power, format_takeover, install_three_servers
+from fairlead_testing.lab.lost_server import format_takeover, install_three_servers
+from fairlead_testing.lab.systemd_servers import cut_power
 
 BUDGET_SECONDS = 90
 
@@ -13,7 +14,7 @@ BUDGET_SECONDS = 90
 def measure() -> list[Measurement]:
     """Time the takeover command and an `apply`, after the first of three installed servers has lost power."""
     with install_three_servers("bench-takeover") as cluster:
-        first, survivor, _ = cluster.lab.nodes
+        first, survivor, _ = cluster.nodes
         cut_power(first)
         start = time.perf_counter()
         cluster.user.run(format_takeover(survivor))

@@ -16,7 +16,7 @@ from benchmarks import lab_servers
 from benchmarks.baseline import FILES_ARCHIVE, PREFIX, build_create_command, record_baseline
 from fairlead_agent.components.probes import HostProber
 from fairlead_agent.host.paths import HostPaths
-from fairlead_testing.lab.upgrade.server_network import enter_server_network
+from fairlead_testing.lab.server_network import enter_server_network
 from fairlead_wire.protocol.task import OnChange, Probe, TaskSpec
 
 PROBE_INTERVAL_SECONDS = 0.1

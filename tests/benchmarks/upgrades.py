@@ -6,35 +6,70 @@ import time
 from collections.abc import Callable
 
 from benchmarks import upgrade_script
+from benchmarks.support import client_load, upgrade_objects
+from benchmarks.support.client_load import LoadResults, RequestCounts
 from benchmarks.support.measurement import Measurement, compare_timings
-from fairlead_cli.lab import down
-from fairlead_controller.plan import catalog
-from fairlead_testing.lab.upgrade.load import LoadResults, RequestCounts
-from fairlead_testing.lab.upgrade.upgrade_lab import NEW, OLD, UpgradeLab
+from fairlead_cli.lab.names import Lab
+from fairlead_controller.plan import catalog, ports
+from fairlead_testing.lab.busy_client import build_tls_context
+from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.minor_upgrade import NEW, OLD, list_mismatches, push_new_images
+from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
 
-NAME = "bench-minor"
+LAB = Lab("bench-minor", 5, kubernetes=OLD, control_planes=3)
+OBJECT_COUNT = 5000
 
 
 def measure() -> list[Measurement]:
     """Upgrade one cluster three times: with a drain, without a drain, and by script. The script destroys the lab."""
-    lab = UpgradeLab(NAME)
-    down.remove_lab(lab.lab)
-    try:
-        lab.prepare()
-        lab.run("images", "prefetch", "-f", str(lab.write_spec()))
-        return _measure_upgrades(lab)
-    finally:
-        down.remove_lab(lab.lab)
+    with run_lab(LAB, "--addons=none", "--runtime=containerd") as lab:
+        push_new_images(lab)
+        _prepare_cluster(lab)
+        snapshot = lab.create_snapshot()
+        lab.run("images", "prefetch", "-f", str(lab.write_spec(kubernetes=NEW)))
+        return _measure_upgrades(lab, snapshot)
 
 
-def _measure_upgrades(lab: UpgradeLab) -> list[Measurement]:
+def _list_workers(lab: LabCluster) -> list[str]:
+    return [node for node in lab.nodes if catalog.APISERVER not in lab.components(node)]
+
+
+def _prepare_cluster(lab: LabCluster) -> None:
+    """Convert one worker to Docker, and create the stored objects and the Deployment."""
+    workers = _list_workers(lab)
+    lab.run("node", "label", workers[0], DOCKER_LABEL)
+    lab.spec_fields = {"pools": DOCKER_POOLS}
+    lab.apply()
+    for namespace in (upgrade_objects.NAMESPACE, client_load.NAMESPACE):
+        lab.kubectl("create", "namespace", namespace)
+    lab.kubectl.apply_objects(*upgrade_objects.build_web_objects(workers))
+    url = ports.format_url(lab.address(lab.node), ports.APISERVER)
+    tls_context = build_tls_context(read_kubeconfig_credentials(lab.kubeconfig))
+    upgrade_objects.create_stored_objects(url, tls_context, OBJECT_COUNT)
+    _wait_until_serving(lab)
+
+
+def _wait_until_serving(lab: LabCluster) -> None:
+    lab.wait_until_ready()
+    lab.kubectl("rollout", "status", f"deployment/{upgrade_objects.WEB}")
+
+
+def _return_to_old_version(lab: LabCluster, snapshot: str) -> None:
+    lab.run("snapshot", "restore", snapshot, "--yes", lab.name)
+    lab.run("snapshot", "confirm", lab.name)
+    _wait_until_serving(lab)
+
+
+def _measure_upgrades(lab: LabCluster, snapshot: str) -> list[Measurement]:
     drained_seconds, drained = _time_upgrade(lab, drain=True)
-    lab.return_to_old_version()
+    _return_to_old_version(lab, snapshot)
     started_at = time.time()
     seconds, undrained = _time_upgrade(lab, drain=False)
     replacements = upgrade_script.record_replacements(lab.nodes, started_at, catalog.get_minor_version(OLD).lstrip("v"))
     _check_recording(lab, replacements)
-    lab.return_to_old_version()
+    _return_to_old_version(lab, snapshot)
     upgrade_script.prepare_servers(replacements)
     script_seconds, _ = _time_under_load(lab, lambda: upgrade_script.replay(replacements))
     name = f"Minor upgrade without drain, relative to a script with the same {len(replacements)} replacements"
@@ -46,15 +81,17 @@ def _measure_upgrades(lab: UpgradeLab) -> list[Measurement]:
     ]
 
 
-def _time_upgrade(lab: UpgradeLab, drain: bool) -> tuple[float, LoadResults]:
-    spec = lab.write_spec(upgrades={"drain": drain})
+def _time_upgrade(lab: LabCluster, drain: bool) -> tuple[float, LoadResults]:
+    spec = lab.write_spec(kubernetes=NEW, upgrades={"drain": drain})
     timing = _time_under_load(lab, lambda: lab.run("apply", "-f", str(spec)))
-    assert not lab.list_mismatches(NEW)
+    assert not list_mismatches(lab, NEW)
     return timing
 
 
-def _time_under_load(lab: UpgradeLab, upgrade: Callable[[], object]) -> tuple[float, LoadResults]:
-    with lab.run_load() as results:
+def _time_under_load(lab: LabCluster, upgrade: Callable[[], object]) -> tuple[float, LoadResults]:
+    tls_context = build_tls_context(read_kubeconfig_credentials(lab.kubeconfig))
+    address = lab.kubectl.read(f"service/{upgrade_objects.WEB}", ".spec.clusterIP")
+    with client_load.run_load(_list_workers(lab)[-1], tls_context, address) as results:
         start = time.perf_counter()
         upgrade()
         seconds = time.perf_counter() - start
@@ -62,10 +99,10 @@ def _time_under_load(lab: UpgradeLab, upgrade: Callable[[], object]) -> tuple[fl
     return seconds, results
 
 
-def _check_recording(lab: UpgradeLab, replacements: list[upgrade_script.Replacement]) -> None:
+def _check_recording(lab: LabCluster, replacements: list[upgrade_script.Replacement]) -> None:
     """Check that no early replacement is missing, because Docker keeps only its latest events."""
     apiservers = [replacement for replacement in replacements if replacement.task.component == catalog.APISERVER]
-    assert len(apiservers) == 2 * len(lab.control_planes), [(item.node, item.task.component) for item in replacements]
+    assert len(apiservers) == 2 * LAB.control_planes, [(item.node, item.task.component) for item in replacements]
 
 
 def _count_failures(name: str, *runs: RequestCounts) -> Measurement:

@@ -17,7 +17,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_controller.volumes.repository import SAMPLE
 from fairlead_testing.lab.bucket_link import run_bucket_link
-from fairlead_testing.lab.history_lab import HistoryLab, build_stateful_set
+from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.lab.volume_lab import (
     VOLUMES_DIRECTORY,
     Disk,
@@ -27,6 +27,7 @@ from fairlead_testing.lab.volume_lab import (
     set_bucket,
     start_on_node,
 )
+from fairlead_testing.lab.workloads import build_stateful_set
 from fairlead_testing.s3_server import BUCKET, S3Server, run_s3_server
 
 LAB = Lab("freezes", 2)
@@ -67,29 +68,29 @@ def measure() -> list[Measurement]:
     return [*freezes, *durations]
 
 
-def _start_writer(lab: HistoryLab, disk: Disk, gibibytes: int, source: str) -> None:
+def _start_writer(lab: LabCluster, disk: Disk, gibibytes: int, source: str) -> None:
     delete_workloads(lab)
     script = f"{source} | head -c {gibibytes}G >/data/file; sync /data/file; touch /tmp/ready; exec perl -e '{WRITER}'"
     probe = {"exec": {"command": ["test", "-e", "/tmp/ready"]}, "periodSeconds": 2, "failureThreshold": 300}
     start_on_node(lab, disk.node, build_stateful_set("writer", script=script, container={"startupProbe": probe}))
 
 
-def _back_up(lab: HistoryLab) -> Any:
+def _back_up(lab: LabCluster) -> Any:
     [operation] = change_volumes(lab, "backup", CLAIM)
     print(operation["backup"], flush=True)
     assert operation["backup"]["method"] == "freeze"
     return operation["backup"]
 
 
-def _measure_freeze(lab: HistoryLab, disk: Disk, gibibytes: int) -> Measurement:
+def _measure_freeze(lab: LabCluster, disk: Disk, gibibytes: int) -> Measurement:
     """Measure several backups, because writes to a cloned file fragment it, which slows the next clone."""
     _start_writer(lab, disk, gibibytes, COMPRESSIBLE_DATA)
     freezes = tuple(_back_up(lab)["frozen_seconds"] for _ in range(3))
-    remark = f"Longest write pause {float(lab.kube('logs', POD, '--tail=1')):.2f} s"
+    remark = f"Longest write pause {float(lab.kubectl('logs', POD, '--tail=1')):.2f} s"
     return Measurement(f"Freeze, {LABELS[disk]}, {gibibytes} GiB", "s", FREEZE_BUDGET_SECONDS[disk], freezes, remark)
 
 
-def _measure_durations(lab: HistoryLab, s3: S3Server, disk: Disk) -> list[Measurement]:
+def _measure_durations(lab: LabCluster, s3: S3Server, disk: Disk) -> list[Measurement]:
     """Measure a first backup of 1 GiB with its verification, and a restore into a new claim."""
     _start_writer(lab, disk, 1, RANDOM_DATA)
     plain_backup, plain_restore = _time_plain_restic(lab, s3, disk)
@@ -104,7 +105,7 @@ def _measure_durations(lab: HistoryLab, s3: S3Server, disk: Disk) -> list[Measur
     ]
 
 
-def _compare(lab: HistoryLab, name: str, action: Callable[[], object], plain_seconds: float) -> Measurement:
+def _compare(lab: LabCluster, name: str, action: Callable[[], object], plain_seconds: float) -> Measurement:
     controller = process.find_pid(lab.lab)
     assert controller is not None
     ticks = read_cpu_ticks(controller)
@@ -114,7 +115,7 @@ def _compare(lab: HistoryLab, name: str, action: Callable[[], object], plain_sec
     return Measurement(name, "s", 1.3 * plain_seconds + 15, (seconds,), remark)
 
 
-def _time_plain_restic(lab: HistoryLab, s3: S3Server, disk: Disk) -> tuple[float, float]:
+def _time_plain_restic(lab: LabCluster, s3: S3Server, disk: Disk) -> tuple[float, float]:
     """Return the seconds in which restic backs up and restores a disk's volume, with the same checks as Fairlead."""
     repository = f"plain-{disk.kind}"
     device = lab.shell(disk.node, f"findmnt --noheadings --first-only --output=SOURCE {VOLUMES_DIRECTORY}").strip()

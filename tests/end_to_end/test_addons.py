@@ -20,8 +20,6 @@ from fairlead_testing.lab.workloads import (
     DROPPED,
     OPEN,
     RESOLVE_SCRIPT,
-    KubectlUser,
-    apply_spec,
     build_http_route,
     build_ingress,
     build_network_policy,
@@ -31,8 +29,6 @@ from fairlead_testing.lab.workloads import (
     build_service,
     eventually,
     fetch_page,
-    get_addon_states,
-    write_spec,
 )
 
 DEPLOY_GUIDE = ROOT / "docs/getting-started/quick-start.md"
@@ -42,7 +38,7 @@ ADDONS = ("localStorage", "metricsServer", "networkPolicies", "loadBalancer", "i
 @pytest.fixture(scope="module")
 def me(lab):
     """A kubectl user whose namespace has a pod and its Service on each worker."""
-    user = KubectlUser(lab.lab, "addons")
+    user = lab.kubectl.in_namespace("addons")
     user("create", "namespace", user.namespace)
     try:
         user.apply_objects(
@@ -59,7 +55,7 @@ def get_cluster_state(lab):
 
 
 def wait_until_healthy(lab):
-    eventually(lambda: get_addon_states(lab.lab) == dict.fromkeys(ADDONS, "healthy"), "all add-ons are healthy")
+    eventually(lambda: lab.get_addon_states() == dict.fromkeys(ADDONS, "healthy"), "all add-ons are healthy")
     eventually(lambda: get_cluster_state(lab) == "ready", "the cluster is ready")
 
 
@@ -67,7 +63,7 @@ def test_kubectl_top_shows_all_nodes_and_pods(lab, me):
     wait_until_healthy(lab)
     eventually(lambda: len(re.findall(r"lab-\d +\d+m", me("top", "nodes"))) == 3, "all nodes have metrics")
     eventually(
-        lambda: re.search(r"metrics-server\S+ +\d+m +\d+Mi", me.attempt("top", "pods", "-A").output),
+        lambda: re.search(r"metrics-server\S+ +\d+m +\d+Mi", me.try_run("top", "pods", "-A").output),
         "pods have metrics",
     )
 
@@ -78,7 +74,7 @@ def test_deploy_an_app_guide_runs_as_written(lab, tmp_path):
     [blocked_text] = re.findall(r"\|\| echo (.+)", script)
     programs = (product_cli.find_executable("fairlead"), kubectl.require_kubectl(lab.lab))
     path = ":".join([*(str(program.parent) for program in programs), os.environ["PATH"]])
-    env = {**os.environ, "PATH": path, "FAIRLEAD_CONTEXT": lab.lab.name, "no_proxy": "*"}
+    env = {**os.environ, "PATH": path, "FAIRLEAD_CONTEXT": lab.name, "no_proxy": "*"}
     result = subprocess.run(
         ["bash", "-ec", script], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=300, check=False
     )
@@ -101,15 +97,15 @@ def test_stateful_set_data_persists_until_its_pvc_is_deleted(lab, me):
             volumeClaimTemplates=[build_pvc("data")],
         )
     )
-    eventually(lambda: me.attempt("logs", "rows-0").output.split() == ["row"], "a row is written")
+    eventually(lambda: me.try_run("logs", "rows-0").output.split() == ["row"], "a row is written")
     me("delete", "pod", "rows-0")
     eventually(
-        lambda: me.attempt("logs", "rows-0").output.split() == ["row", "row"], "the replacement pod reads the row"
+        lambda: me.try_run("logs", "rows-0").output.split() == ["row", "row"], "the replacement pod reads the row"
     )
     node, list_volumes = me.read("pod/rows-0", ".spec.nodeName"), "ls /opt/local-path-provisioner"
-    assert "data-rows-0" in lab.on_server(list_volumes, node=node)
+    assert "data-rows-0" in lab.shell(node, list_volumes)
     me("delete", "statefulset/rows", "pvc/data-rows-0")
-    eventually(lambda: "data-rows-0" not in lab.on_server(list_volumes, node=node), "the volume's directory is deleted")
+    eventually(lambda: "data-rows-0" not in lab.shell(node, list_volumes), "the volume's directory is deleted")
 
 
 def test_ingress_and_http_route_serve_their_hostnames(me):
@@ -146,17 +142,17 @@ def test_policy_rules_are_restored_and_enforced_without_their_daemon(lab, me):
     me.apply_objects(build_network_policy("closed", ingress=[from_three]), build_pod("closed", "lab-2"))
     closed_ip = me.get_ip_address("pod/closed")
     assert (me.connect("two", closed_ip), me.connect("three", closed_ip)) == (DROPPED, OPEN)
-    lab.on_server("iptables-nft -t mangle -F", node="lab-2")  # A firewall reload does the same.
+    lab.shell("lab-2", "iptables-nft -t mangle -F")  # A firewall reload does the same.
     eventually(lambda: me.connect("two", closed_ip) == DROPPED, "the rules are restored")
-    lab.on_server("docker pause fairlead-network-policies", node="lab-2")
+    lab.shell("lab-2", "docker pause fairlead-network-policies")
     try:
         assert (me.connect("two", closed_ip), me.connect("two", "three")) == (DROPPED, OPEN)
         eventually(
-            lambda: get_addon_states(lab.lab)["networkPolicies"].startswith("unhealthy on lab-2"),
+            lambda: lab.get_addon_states()["networkPolicies"].startswith("unhealthy on lab-2"),
             "the add-on is reported as unhealthy",
         )
     finally:
-        lab.on_server("docker unpause fairlead-network-policies || true", node="lab-2")
+        lab.shell("lab-2", "docker unpause fairlead-network-policies || true")
     wait_until_healthy(lab)
 
 
@@ -165,9 +161,9 @@ def test_pod_cannot_spoof_its_source_address(lab, me):
     enter_pod = f"nsenter -n -t {lab.find_pod_process('liar', me.namespace)}"
     spoofed_ip, remote_ip = me.get_ip_address("pod/two"), me.get_ip_address("pod/three")
     spoof = f"ip address add {spoofed_ip}/32 dev lo; ip route change $(ip route show default) src {spoofed_ip}"
-    lab.on_server(f"{enter_pod} bash -ec '{spoof}; echo > /dev/udp/{remote_ip}/7002'", node="lab-2")
+    lab.shell("lab-2", f"{enter_pod} bash -ec '{spoof}; echo > /dev/udp/{remote_ip}/7002'")
     me.run_in("two", f"echo > /dev/udp/{remote_ip}/7003")
-    connections = lab.on_server(f"docker exec fairlead-agent conntrack -L -p udp -d {remote_ip}", node="lab-3")
+    connections = lab.shell("lab-3", f"docker exec fairlead-agent conntrack -L -p udp -d {remote_ip}")
     assert re.findall(r"dport=(700\d) ", connections) == ["7003"]
 
 
@@ -177,17 +173,17 @@ def test_policy_is_enforced_before_pods_start_after_boot_without_agent(lab, me):
         build_network_policy("early", policyTypes=["Egress"]),
         build_pod("early", "lab-2", f"{connect_to_kubelet}; sleep infinity"),
     )
-    lab.on_server("docker update --restart no fairlead-agent", node="lab-2")
+    lab.shell("lab-2", "docker update --restart no fairlead-agent")
     try:
         docker.run("restart", "--time", "25", "lab-2", timeout=90)
         eventually(
             lambda: me.read("pod/early", ".status.containerStatuses[0].restartCount") != "0", "the pod has restarted"
         )
         assert eventually(
-            lambda: re.findall(r"^\d+$", me.attempt("logs", "early").output), "the probe has finished"
+            lambda: re.findall(r"^\d+$", me.try_run("logs", "early").output), "the probe has finished"
         ) == [DROPPED]
     finally:
-        lab.on_server("docker update --restart always fairlead-agent && docker start fairlead-agent", node="lab-2")
+        lab.shell("lab-2", "docker update --restart always fairlead-agent && docker start fairlead-agent")
     wait_until_healthy(lab)
 
 
@@ -197,15 +193,15 @@ def test_manifests_are_applied_and_pruned_except_for_data(lab, me, tmp_path):
         document["metadata"]["namespace"] = me.namespace
         (tmp_path / f"{name}.yaml").write_text(yaml.safe_dump(document))
     try:
-        apply_spec(lab.lab, manifests=[str(tmp_path)])
+        lab.apply(manifests=[str(tmp_path)])
         assert me("get", "secret/pin", "-o=go-template={{.data.pin | base64decode}}") == "planted-4711"
         data_files = [path for path in lab.lab.directory.rglob("*") if re.search(r"\.(db|db-wal|log)$", path.name)]
         assert {b"planted-4711" in path.read_bytes() for path in data_files} == {False}
         (tmp_path / "typo.yaml").write_text(yaml.safe_dump(build_service("typo", prots=[])))
-        failed = lab.fairlead("apply", "-f", str(write_spec(lab.lab, manifests=[str(tmp_path)])))
+        failed = lab.fairlead("apply", "-f", str(lab.write_spec(manifests=[str(tmp_path)])))
         assert (failed.code, ".spec.prots" in failed.errors) == (1, True)
     finally:
-        apply_spec(lab.lab)
+        lab.apply()
     assert me("get", "secret/pin", "pvc/kept", "--ignore-not-found", "-o=name") == "persistentvolumeclaim/kept"
 
 
@@ -239,18 +235,18 @@ def shared_disk(lab, tmp_path):
     device = subprocess.check_output(["losetup", "--find", "--show", image], text=True, timeout=30).strip()
     minor = device.removeprefix("/dev/loop")
     yield f"[ -e {device} ] || mknod {device} b 7 {minor}; mount --mkdir {device} /mnt/shared"
-    apply_spec(lab.lab)
-    for node in lab.lab.nodes:
+    lab.apply()
+    for node in lab.nodes:
         docker.run_on_node(node, "umount --lazy /mnt/shared")
     subprocess.run(["losetup", "--detach", device], check=True, timeout=30)
 
 
 def test_shared_volume_follows_its_pod_only_to_nodes_that_mount_it(lab, me, shared_disk):
     for node in ("lab-1", "lab-2"):
-        lab.on_server(f"{shared_disk} && touch /mnt/shared/.fairlead-shared", node=node)
-    assert lab.fairlead("apply", "--no-wait", "-f", str(write_spec(lab.lab, addons={"sharedStorage": True}))).ok
+        lab.shell(node, f"{shared_disk} && touch /mnt/shared/.fairlead-shared")
+    lab.run("apply", "--no-wait", "-f", str(lab.write_spec(addons={"sharedStorage": True})))
     eventually(
-        lambda: re.search(r"on lab-3 .*\.fairlead-shared", get_addon_states(lab.lab)["sharedStorage"]),
+        lambda: re.search(r"on lab-3 .*\.fairlead-shared", lab.get_addon_states()["sharedStorage"]),
         "the add-on's status names the node",
     )
     me.apply_objects(
@@ -260,12 +256,12 @@ def test_shared_volume_follows_its_pod_only_to_nodes_that_mount_it(lab, me, shar
     reader = build_pod("reader", "lab-3", claim="files")
     me("apply", "-f", "-", stdin=json.dumps(reader))
     eventually(lambda: "is not a directory" in me("events", "--for=pod/reader"), "the pod fails to mount the volume")
-    lab.on_server(shared_disk, node="lab-3")
+    lab.shell("lab-3", shared_disk)
     me.apply_objects(reader)
     assert me.run_in("reader", "cat /data/rows") == "row"
-    eventually(lambda: get_addon_states(lab.lab)["sharedStorage"] == "healthy", "all nodes have the file system")
+    eventually(lambda: lab.get_addon_states()["sharedStorage"] == "healthy", "all nodes have the file system")
     me("delete", "pod/writer", "pod/reader", "pvc/files")
-    eventually(lambda: "files" not in lab.on_server("ls /mnt/shared"), "the PVC's directory is deleted")
+    eventually(lambda: "files" not in lab.shell(lab.node, "ls /mnt/shared"), "the PVC's directory is deleted")
 
 
 def test_disabling_and_enabling_addons_loses_no_data_or_dns_queries(lab, me):
@@ -279,16 +275,16 @@ def test_disabling_and_enabling_addons_loses_no_data_or_dns_queries(lab, me):
         "namespaces,clusterroles,clusterrolebindings,crds,apiservices,storageclasses,ingressclasses,gatewayclasses"
     )
     try:
-        apply_spec(lab.lab, addons=dict.fromkeys(ADDONS, False))
+        lab.apply(addons=dict.fromkeys(ADDONS, False))
         owners_output = r"-o=jsonpath={.items[*].metadata.annotations.fairlead\.dev/owner}"
         eventually(
             lambda: not set(me("get", resource_types, owners_output).split()) & set(ADDONS), "their objects are gone"
         )
-        assert "FENCE" not in lab.on_server("iptables-nft-save", node="lab-2")
+        assert "FENCE" not in lab.shell("lab-2", "iptables-nft-save")
         assert me.run_in("stays", "cat /data/rows") == "row"
     finally:
-        apply_spec(lab.lab)
+        lab.apply()
     assert set(me("logs", "stays").split()) == {OPEN}
     assert me.read("pod/stays", ".status.containerStatuses[0].restartCount") == "0"
-    address = KubectlUser(lab.lab, "fairlead-ingress").get_ip_address("service/traefik")
+    address = lab.kubectl.in_namespace("fairlead-ingress").get_ip_address("service/traefik")
     eventually(lambda: fetch_page(address, "d.example.internal") == "three", "the existing route is served again")

@@ -9,26 +9,23 @@ from __future__ import annotations
 import subprocess
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 import pytest
 from cryptography import x509
 
-from fairlead_cli.lab import down
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.desired.certificates import AGENT_CLIENT
 from fairlead_testing.lab import workloads
-from fairlead_testing.lab.bare_servers import BareServers
-from fairlead_testing.lab.busy_cluster import wait_until_ready
+from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.lab.credentials import Credential, Endpoint
-from fairlead_testing.lab.fault_lab import run_lab_command
 from fairlead_testing.lab.hung_components import hang_components, wait_for_liveness_restarts
-from fairlead_testing.lab.rotation.short_certificates import LIFETIME_SECONDS, write_startup_hook
-from fairlead_testing.lab.upgrade.server_network import get_process_directory
-from fairlead_testing.lab.workloads import KubectlUser, build_pod, eventually
-
-pytestmark = pytest.mark.timeout(900)
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.server_network import get_process_directory
+from fairlead_testing.lab.short_certificates import LIFETIME_SECONDS, write_startup_hook
+from fairlead_testing.lab.workloads import build_pod, eventually
 
 LAB = Lab("expiry", 3, control_planes=3)
 UNTOUCHED_NODES = LAB.nodes[:-1]
@@ -57,40 +54,36 @@ class FirstState:
 
 
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BareServers]:
+def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     directory = tmp_path_factory.mktemp("hook")
     write_startup_hook(directory)
-    down.remove_lab(LAB)
-    try:
+    with ExitStack() as stack:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PYTHONPATH", str(directory), prepend=":")
-            result = run_lab_command("up", "--name", LAB.name, "--servers", "3", "--control-planes", "3", timeout=600)
-        assert result.returncode == 0, result.stdout + result.stderr
-        yield BareServers(LAB)
-    finally:
-        down.remove_lab(LAB)
+            cluster = stack.enter_context(run_lab(LAB))
+        yield cluster
 
 
 @pytest.fixture(scope="module", autouse=True)
-def first(servers: BareServers) -> FirstState:
+def first(servers: LabCluster) -> FirstState:
     [expires_at] = {certificate.not_valid_after_utc.timestamp() for certificate in read_certificates(servers)}
     assert expires_at < time.time() + LIFETIME_SECONDS
     credential = Credential(servers.shell(LAB.nodes[0], f"cat {AGENT_CLIENT} {paths.get_key_path(AGENT_CLIENT)}"))
     assert credential.is_accepted_by(get_apiserver(servers))
-    wait_until_ready(servers)
+    servers.wait_until_ready()
     return FirstState(expires_at, credential, list_runs(servers))
 
 
-def get_apiserver(servers: BareServers) -> Endpoint:
+def get_apiserver(servers: LabCluster) -> Endpoint:
     return Endpoint(LAB.nodes[0], servers.address(LAB.nodes[0]), ports.APISERVER, "/api/v1/nodes")
 
 
-def read_certificates(servers: BareServers) -> list[x509.Certificate]:
+def read_certificates(servers: LabCluster) -> list[x509.Certificate]:
     script = f"find {paths.ROOT} -name '*.crt' ! -name '*ca.crt' -exec cat {{}} +"
     return x509.load_pem_x509_certificates("".join(servers.shell(node, script) for node in LAB.nodes).encode())
 
 
-def list_runs(servers: BareServers) -> list[set[str]]:
+def list_runs(servers: LabCluster) -> list[set[str]]:
     script = f"docker inspect --format '{{{{.Name}}}} {{{{.State.StartedAt}}}}' $({LIST_COMPONENTS})"
     return [set(servers.shell(node, script).splitlines()) for node in UNTOUCHED_NODES]
 
@@ -108,9 +101,9 @@ def has_reconnected(node: str) -> bool:
     return all(f'"{name}"' in connections for name in API_CLIENTS)
 
 
-def assert_new_workload_works(name: str) -> None:
+def assert_new_workload_works(servers: LabCluster, name: str) -> None:
     """Check a new Service and a new NetworkPolicy, which every component must learn about from an API server."""
-    kube = KubectlUser(LAB, name)
+    kube = servers.kubectl.in_namespace(name)
     kube("create", "namespace", name)
     client_node, web_node = UNTOUCHED_NODES
     kube.apply_objects(build_pod("client", client_node), build_pod("web", web_node), workloads.build_service("web"))
@@ -118,32 +111,32 @@ def assert_new_workload_works(name: str) -> None:
     kube("logs", "web")
     kube.apply_objects(workloads.build_network_policy("web", policyTypes=["Ingress"]))
     workloads.wait_for_value(lambda: kube.connect("client", "web"), workloads.DROPPED)
-    eventually(lambda: kube.attempt("top", "pod", "web").ok, "metrics-server has scraped the new pod")
+    eventually(lambda: kube.try_run("top", "pod", "web").ok, "metrics-server has scraped the new pod")
 
 
-def test_hung_components_are_restarted(servers: BareServers) -> None:
+def test_hung_components_are_restarted(servers: LabCluster) -> None:
     wait_for_liveness_restarts(servers, hang_components(servers, LAB.nodes[-1]))
 
 
-def test_components_work_on_open_connections_after_the_expiry(servers: BareServers, first: FirstState) -> None:
+def test_components_work_on_open_connections_after_the_expiry(servers: LabCluster, first: FirstState) -> None:
     apiserver = get_apiserver(servers)
     eventually(lambda: time.time() > first.expires_at + 1, "the first certificates expire", LIFETIME_SECONDS)
     assert not first.credential.is_accepted_by(apiserver)
-    assert_new_workload_works("open")
+    assert_new_workload_works(servers, "open")
 
 
-def test_components_work_on_new_connections_after_the_expiry(servers: BareServers, first: FirstState) -> None:
+def test_components_work_on_new_connections_after_the_expiry(servers: LabCluster, first: FirstState) -> None:
     assert time.time() > first.expires_at
     closed = [run_ss(node, "--kill") for node in LAB.nodes]
     assert all(f":{ports.ETCD_PEER}" in text for text in closed), "the kernel needs CONFIG_INET_DIAG_DESTROY"
     eventually(lambda: all(map(has_reconnected, LAB.nodes)), "the components reconnect")
-    wait_until_ready(servers)
-    assert_new_workload_works("new")
-    assert servers.fairlead("snapshot", "create", LAB.name, timeout=120).ok
+    servers.wait_until_ready()
+    assert_new_workload_works(servers, "new")
+    servers.run("snapshot", "create", LAB.name)
     assert list_runs(servers) == first.runs
 
 
-def test_no_component_has_presented_an_expired_certificate(servers: BareServers, first: FirstState) -> None:
+def test_no_component_has_presented_an_expired_certificate(servers: LabCluster, first: FirstState) -> None:
     """The logs also cover flannel and the standby scheduler, whose failure no workload would notice."""
     script = f"for id in $({LIST_COMPONENTS}); do docker logs --since {first.expires_at} $id 2>&1; done"
     lines = (line for node in LAB.nodes for line in servers.shell(node, script).splitlines())
@@ -151,9 +144,8 @@ def test_no_component_has_presented_an_expired_certificate(servers: BareServers,
     assert [line for line in lines if "certificate has expired" in line and own_serial not in line] == []
 
 
-def test_rotation_changes_every_serial_number(servers: BareServers) -> None:
+def test_rotation_changes_every_serial_number(servers: LabCluster) -> None:
     before = {certificate.serial_number for certificate in read_certificates(servers)}
-    result = servers.fairlead("certs", "rotate", LAB.name, "--yes", LAB.name, timeout=180)
-    assert result.ok, result.output + result.errors
+    servers.run("certs", "rotate", LAB.name, "--yes", LAB.name)
     after = {certificate.serial_number for certificate in read_certificates(servers)}
     assert (len(after), after & before) == (len(before), set())

@@ -12,41 +12,41 @@ import pytest
 
 from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.fleet_images import push_images
+from fairlead_testing.lab.kubectl import Kubectl
+from fairlead_testing.lab.labs import run_lab
 from fairlead_testing.lab.shop_chart import FAILURE_LOG, write_chart
-from fairlead_testing.lab.workloads import KubectlUser, build_object, eventually, write_spec
+from fairlead_testing.lab.workloads import build_object, eventually
 from fairlead_testing.programs import ensure_helm
 
-from .conftest import RunningLab, lab_command, push_images
-
-pytestmark = pytest.mark.usefixtures("failure_report")
 LAB = Lab("charts", 3, control_planes=3)
-SYSTEM = KubectlUser(LAB, "kube-system")
 TIMEOUT_SECONDS = 400
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[RunningLab]:
-    result = lab_command("up", "--name", LAB.name, "--servers", "3", "--control-planes", "3", "--addons", "basic")
-    assert result.returncode == 0, result.stdout + result.stderr
-    push_images(RunningLab(LAB), {"helm": "fairlead/helm:4.3.2"})
-    with pytest.MonkeyPatch.context() as patch:
+def lab() -> Iterator[LabCluster]:
+    with run_lab(LAB, "--addons=basic") as cluster, pytest.MonkeyPatch.context() as patch:
+        push_images(cluster, {"helm": "fairlead/helm:4.3.2"})
         patch.setenv("PATH", str(ensure_helm().parent), prepend=os.pathsep)
-        yield RunningLab(LAB)
-    if not os.environ.get("FAIRLEAD_KEEP_LABS"):
-        lab_command("down", "--name", LAB.name)
+        yield cluster
 
 
 @dataclass(frozen=True)
 class Shop:
     """The release `shop` in its own namespace, with its own CRDs."""
 
-    lab: RunningLab
+    lab: LabCluster
     directory: Path
     namespace: str
 
     @property
-    def kubectl(self) -> KubectlUser:
-        return KubectlUser(LAB, self.namespace)
+    def kubectl(self) -> Kubectl:
+        return self.lab.kubectl.in_namespace(self.namespace)
+
+    @property
+    def system(self) -> Kubectl:
+        return self.lab.kubectl.in_namespace("kube-system")
 
     @property
     def group(self) -> str:
@@ -68,7 +68,7 @@ class Shop:
         return self.helm("upgrade", "shop", entry["chart"], *options).returncode == 0
 
     def run(self, command: str, *options: str, **sections: list) -> CommandResult:
-        return self.lab.fairlead(command, "-f", str(write_spec(LAB, **sections)), *options, timeout=TIMEOUT_SECONDS)
+        return self.lab.fairlead(command, "-f", str(self.lab.write_spec(**sections)), *options)
 
     def apply(self, *options: str, **sections: list) -> None:
         result = self.run("apply", *options, **sections)
@@ -78,8 +78,7 @@ class Shop:
         return json.loads(self.run("plan", "--output=json", *options, **sections).output)
 
     def undo(self) -> None:
-        result = self.lab.fairlead("rollout", "undo", LAB.name, "--yes", timeout=TIMEOUT_SECONDS)
-        assert result.ok, result.output + result.errors
+        self.lab.run("rollout", "undo", LAB.name, "--yes")
 
     def list_hook_runs(self) -> list[str]:
         """Return the hooks whose Jobs have created a pod, in order."""
@@ -118,7 +117,7 @@ class Shop:
 
 
 @pytest.fixture
-def shop(lab: RunningLab, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Shop]:
+def shop(lab: LabCluster, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Shop]:
     release = Shop(lab, tmp_path, request.node.name.removeprefix("test_").replace("_", "-")[:30].strip("-"))
     yield release
     release.apply("--chart-hooks=skip")
@@ -160,8 +159,7 @@ def test_lifecycle_equals_that_of_plain_helm(shop: Shop) -> None:
     shop.kubectl.apply_objects(*(build_object(kind, "a", f"{shop.group}/v1", backup="nightly") for kind in kinds))
 
     assert plain.helm("rollback", "shop", "1", "--wait").returncode == 0
-    undone = shop.lab.fairlead("rollout", "undo", LAB.name, "--to", good_revision, "--yes", timeout=TIMEOUT_SECONDS)
-    assert undone.ok, undone.errors
+    shop.lab.run("rollout", "undo", LAB.name, "--to", good_revision, "--yes")
     assert shop.observe() == plain.observe()
     resources = [f"{kind.lower()}.{shop.group}/a" for kind in kinds]
     shop.kubectl("annotate", *resources, "written=again")
@@ -176,7 +174,7 @@ def test_lifecycle_equals_that_of_plain_helm(shop: Shop) -> None:
     assert (plain.kubectl("get", "pvc", "-o=name"), len(shop.kubectl("get", *resources, "-o=name").split())) == ("", 2)
     shop.apply(charts=[shop.build_entry(2)])
     assert shop.kubectl.run_in("deployment/web", "cat /data/file") == "saved"
-    assert SYSTEM("get", "serviceaccounts", "-l=app.kubernetes.io/name=fairlead-helm", "-o=name") == ""
+    assert shop.system("get", "serviceaccounts", "-l=app.kubernetes.io/name=fairlead-helm", "-o=name") == ""
 
 
 def test_adoption_continues_a_release(shop: Shop) -> None:
@@ -217,34 +215,34 @@ def test_frozen_agent_is_replaced_and_its_helm_is_locked_out(shop: Shop) -> None
     shop.apply(charts=[shop.build_entry(1)])
     charts = [shop.build_entry(2, pause="pre-upgrade")]
     shop.apply("--no-wait", charts=charts)
-    first_pod, holder = shop.wait_for_hook("pre-upgrade"), SYSTEM.read("lease/fairlead-helm", ".spec.holderIdentity")
-    [account] = SYSTEM("get", "serviceaccounts", "-l=app.kubernetes.io/name=fairlead-helm", "-o=name").split()
+    first_pod = shop.wait_for_hook("pre-upgrade")
+    holder = shop.system.read("lease/fairlead-helm", ".spec.holderIdentity")
+    [account] = shop.system("get", "serviceaccounts", "-l=app.kubernetes.io/name=fairlead-helm", "-o=name").split()
 
-    shop.lab.on_server("docker pause fairlead-agent", node=holder)
+    shop.lab.shell(holder, "docker pause fairlead-agent")
     try:
-        eventually(lambda: not SYSTEM.attempt("get", account).ok, "another node revokes the first Helm's access")
+        eventually(lambda: not shop.system.try_run("get", account).ok, "another node revokes the first Helm's access")
         assert shop.wait_for_hook("pre-upgrade") == first_pod, "a running migration is not killed"
         shop.continue_hook("pre-upgrade")
         shop.kubectl.run_in(shop.wait_for_hook("pre-upgrade", replaced=first_pod), "touch /tmp/continue")
         eventually(lambda: shop.list_history()[-1][1] == "deployed", "the upgrade completes")
     finally:
-        shop.lab.on_server("docker unpause fairlead-agent", node=holder)
+        shop.lab.shell(holder, "docker unpause fairlead-agent")
 
     shop.apply(charts=charts)
     assert [status for _, status in shop.list_history()] == ["superseded", "failed", "deployed"]
     assert shop.list_hook_runs().count("post-upgrade") == 1
-    assert shop.lab.on_server("docker ps -aq --filter label=fairlead.temporary=helm", node=holder) == ""
+    assert shop.lab.shell(holder, "docker ps -aq --filter label=fairlead.temporary=helm") == ""
 
 
 def test_restore_repeats_no_hook_without_consent(shop: Shop) -> None:
     shop.apply(charts=[shop.build_entry(1)])
-    created = shop.lab.fairlead("snapshot", "create", LAB.name, "--output=json", timeout=TIMEOUT_SECONDS)
+    created = shop.lab.fairlead("snapshot", "create", LAB.name, "--output=json")
     snapshot = json.loads(created.output)["name"].rpartition("/")[2]
     charts = [shop.build_entry(2)]
     shop.apply(charts=charts)
 
-    restored = shop.lab.fairlead("snapshot", "restore", snapshot, "--yes", timeout=2 * TIMEOUT_SECONDS)
-    assert restored.ok, restored.output + restored.errors
+    shop.lab.run("snapshot", "restore", snapshot, "--yes")
     shop.apply(charts=charts)
     assert shop.list_history() == [("shop-1.0.0", "deployed")]
     assert needs_hook_decision(shop.run("apply", charts=[shop.build_entry(2, greeting="hi")]))

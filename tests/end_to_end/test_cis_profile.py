@@ -8,97 +8,72 @@ from collections.abc import Iterator
 import pytest
 
 from fairlead_agent.pod_network.pod_firewall_rules import TABLE
-from fairlead_cli.lab import network, product_cli
+from fairlead_cli.lab import network
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import paths
 from fairlead_controller.plan.desired.components import etcd, kubelet
-from fairlead_testing.lab.workloads import (
-    DROPPED,
-    OPEN,
-    KubectlUser,
-    apply_spec,
-    build_connect_script,
-    build_object,
-    build_pod,
-    eventually,
-    write_spec,
-)
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.kubectl import Kubectl
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.workloads import DROPPED, OPEN, build_connect_script, build_object, build_pod, eventually
 from fairlead_wire.protocol.cni import CONFLIST
-
-from .conftest import RunningLab, lab_command
 
 CONTROL_PLANE, WORKER = "cis-1", "cis-2"
 ETCD_OWNER = f"{etcd.USER_ID}:{etcd.USER_ID}"
 
 
 @pytest.fixture(scope="module")
-def cis() -> Iterator[RunningLab]:
-    try:
-        result = lab_command("up", "--name", "cis", "--servers", "2", "--addons", "usual", "--profile", "cis")
-        assert result.returncode == 0, result.stdout + result.stderr
-        yield RunningLab(Lab("cis", 2))
-    finally:
-        lab_command("down", "--name", "cis")
+def cis() -> Iterator[LabCluster]:
+    with run_lab(Lab("cis", 2), "--addons=usual", "--profile=cis") as cluster:
+        yield cluster
 
 
 @pytest.fixture(scope="module")
-def admin(cis: RunningLab) -> KubectlUser:
+def admin(cis: LabCluster) -> Kubectl:
     """kubectl in the default namespace, which has a pod named after each node."""
-    user = KubectlUser(cis.lab, "default")
-    user.apply_objects(*(build_pod(node, node, tolerations=[{"operator": "Exists"}]) for node in cis.lab.nodes))
+    user = cis.kubectl
+    user.apply_objects(*(build_pod(node, node, tolerations=[{"operator": "Exists"}]) for node in cis.nodes))
     return user
 
 
-def get_address(cis: RunningLab, node: str) -> str:
-    return str(network.require_addresses(cis.lab).get_server_address(cis.lab.nodes.index(node)))
+def list_owners(cis: LabCluster, *directories: str) -> set[str]:
+    return set(cis.shell(cis.node, f"find {' '.join(directories)} -printf '%U:%G\\n'").split())
 
 
-def list_owners(cis: RunningLab, *directories: str) -> set[str]:
-    return set(cis.on_server(f"find {' '.join(directories)} -printf '%U:%G\\n'").split())
-
-
-def read_etcd_status(cis: RunningLab) -> dict[str, str]:
+def read_etcd_status(cis: LabCluster) -> dict[str, str]:
     """Return the first value of each field in /proc/PID/status of the etcd process."""
-    lines = cis.on_server(f"cat /proc/{cis.component('etcd')['State']['Pid']}/status").splitlines()
+    lines = cis.shell(cis.node, f"cat /proc/{cis.component('etcd')['State']['Pid']}/status").splitlines()
     return {fields[0].rstrip(":"): fields[1] for fields in map(str.split, lines) if fields[1:]}
 
 
-def assert_etcd_is_confined(cis: RunningLab) -> None:
+def assert_etcd_is_confined(cis: LabCluster) -> None:
     status = read_etcd_status(cis)
     assert f"{status['Uid']}:{status['Gid']}" == ETCD_OWNER
     assert (int(status["CapEff"], 16), int(status["CapBnd"], 16)) == (0, 0)
     assert list_owners(cis, paths.ETCD_DATA, paths.ETCD_USER_PKI) == {ETCD_OWNER}
-    assert cis.on_server(f"stat -c %a {paths.ETCD_DATA} {paths.ETCD_USER_PKI}").split() == ["700", "700"]
+    assert cis.shell(cis.node, f"stat -c %a {paths.ETCD_DATA} {paths.ETCD_USER_PKI}").split() == ["700", "700"]
 
 
-def wait_until_ready(cis: RunningLab) -> None:
-    def is_ready() -> bool:
-        [cluster] = json.loads(cis.fairlead("status", "-o", "json").output)["clusters"]
-        return cluster["state"] == "ready" and cis.kubectl.try_run("get", "--raw", "/readyz").ok
-
-    eventually(is_ready, "the cluster is ready")
-
-
-def test_etcd_runs_as_its_own_user_without_capabilities(cis: RunningLab) -> None:
+def test_etcd_runs_as_its_own_user_without_capabilities(cis: LabCluster) -> None:
     assert_etcd_is_confined(cis)
     assert list_owners(cis, paths.PKI) == {"0:0"}
 
 
 @pytest.mark.parametrize("node", [CONTROL_PLANE, WORKER])
-def test_only_root_can_read_the_configuration_files(cis: RunningLab, node: str) -> None:
+def test_only_root_can_read_the_configuration_files(cis: LabCluster, node: str) -> None:
     files = f"{kubelet.CONFIG_PATH} {CONFLIST} {paths.ROOT}/*/kubeconfig"
-    assert set(cis.on_server(f"stat -c %a:%u {files}", node=node).split()) == {"600:0"}
+    assert set(cis.shell(node, f"stat -c %a:%u {files}").split()) == {"600:0"}
 
 
-def test_privileged_pod_is_rejected(admin: KubectlUser) -> None:
-    result = admin.attempt("apply", "-f", "-", stdin=json.dumps(build_pod("host", hostNetwork=True)))
+def test_privileged_pod_is_rejected(admin: Kubectl) -> None:
+    result = admin.try_run("apply", "-f", "-", stdin=json.dumps(build_pod("host", hostNetwork=True)))
     assert not result.ok
     assert "violates PodSecurity" in result.errors
 
 
 @pytest.mark.parametrize("node", [CONTROL_PLANE, WORKER])
-def test_pod_cannot_reach_etcd_the_kubelets_or_the_controller(cis: RunningLab, admin: KubectlUser, node: str) -> None:
-    control_plane, controller = get_address(cis, CONTROL_PLANE), str(network.require_addresses(cis.lab).host)
+def test_pod_cannot_reach_etcd_the_kubelets_or_the_controller(cis: LabCluster, admin: Kubectl, node: str) -> None:
+    control_plane, controller = cis.address(CONTROL_PLANE), str(network.require_addresses(cis.lab).host)
     other_node = WORKER if node == CONTROL_PLANE else CONTROL_PLANE
     endpoints = build_object("EndpointSlice", "detour", "discovery.k8s.io/v1")
     del endpoints["spec"]
@@ -109,73 +84,74 @@ def test_pod_cannot_reach_etcd_the_kubelets_or_the_controller(cis: RunningLab, a
         "etcd": (control_plane, 2379),
         "etcd peers": (control_plane, 2380),
         "etcd through a Service": (admin.read("service/detour", ".spec.clusterIP"), 80),
-        "its kubelet": (get_address(cis, node), 10250),
-        "another kubelet": (get_address(cis, other_node), 10250),
+        "its kubelet": (cis.address(node), 10250),
+        "another kubelet": (cis.address(other_node), 10250),
         "another kubelet in the pod CIDR": (admin.read(f"node/{other_node}", ".spec.podCIDR").partition("/")[0], 10250),
         **{f"the controller's port {port}": (controller, port) for port in (7070, 7071, 7072)},
     }
     script = build_connect_script(targets)
     # Every target listens, so it is the pod firewall that drops the connections.
     expected = {f"{name}={OPEN}" for name in targets if "pod CIDR" not in name}
-    eventually(lambda: set(cis.on_server(script, node=node).splitlines()) >= expected, "the node reaches the targets")
+    eventually(lambda: set(cis.shell(node, script).splitlines()) >= expected, "the node reaches the targets")
     assert set(admin.run_in(node, script).splitlines()) == {f"{name}={DROPPED}" for name in targets}
 
 
 @pytest.mark.parametrize("node", [CONTROL_PLANE, WORKER])
-def test_pod_reaches_dns_the_api_server_and_other_pods(cis: RunningLab, admin: KubectlUser, node: str) -> None:
-    targets = {name: (admin.get_ip_address(f"pod/{name}"), 80) for name in cis.lab.nodes}
+def test_pod_reaches_dns_the_api_server_and_other_pods(cis: LabCluster, admin: Kubectl, node: str) -> None:
+    targets = {name: (admin.get_ip_address(f"pod/{name}"), 80) for name in cis.nodes}
     targets["the API server"] = ("kubernetes.default", 443)
     assert set(admin.run_in(node, build_connect_script(targets)).splitlines()) == {f"{name}={OPEN}" for name in targets}
 
 
-def test_metrics_server_and_the_connectivity_checks_work(cis: RunningLab, admin: KubectlUser) -> None:
-    eventually(lambda: all(admin.attempt("top", "node", node).ok for node in cis.lab.nodes), "all nodes have metrics")
-    wait_until_ready(cis)
+def test_metrics_server_and_the_connectivity_checks_work(cis: LabCluster, admin: Kubectl) -> None:
+    eventually(lambda: all(admin.try_run("top", "node", node).ok for node in cis.nodes), "all nodes have metrics")
+    cis.wait_until_ready()
 
 
-def test_deleted_firewall_rules_are_restored(cis: RunningLab, admin: KubectlUser) -> None:
-    cis.on_server(f"docker exec fairlead-agent nft delete table {TABLE}", node=WORKER)
-    address = get_address(cis, CONTROL_PLANE)
+def test_deleted_firewall_rules_are_restored(cis: LabCluster, admin: Kubectl) -> None:
+    cis.shell(WORKER, f"docker exec fairlead-agent nft delete table {TABLE}")
+    address = cis.address(CONTROL_PLANE)
     eventually(lambda: admin.connect(WORKER, address, 2379) == DROPPED, "etcd is closed again", seconds=30)
 
 
-def test_etcd_serves_a_reissued_certificate_without_a_restart(cis: RunningLab) -> None:
+def test_etcd_serves_a_reissued_certificate_without_a_restart(cis: LabCluster) -> None:
     certificate, pid = f"{paths.ETCD_USER_PKI}/server.crt", cis.component("etcd")["State"]["Pid"]
-    cis.on_server(f"rm {certificate}")
-    eventually(lambda: cis.on_server(f"cat {certificate} 2>/dev/null; true"), "the certificate is reissued", seconds=45)
+    cis.shell(cis.node, f"rm {certificate}")
+    eventually(lambda: cis.shell(cis.node, f"cat {certificate} || true"), "the certificate is reissued", seconds=45)
     assert_etcd_is_confined(cis)
-    product_cli.run_fairlead(cis.lab, "snapshot", "create", "cis", timeout=120)  # opens a new TLS connection
+    cis.run("snapshot", "create", "cis")  # opens a new TLS connection
     assert cis.component("etcd")["State"]["Pid"] == pid
 
 
-def test_restored_data_belongs_to_etcd_and_snapshots_to_root(cis: RunningLab, admin: KubectlUser) -> None:
-    created = product_cli.run_fairlead_json(cis.lab, "snapshot", "create", "cis", timeout=120)
+def test_restored_data_belongs_to_etcd_and_snapshots_to_root(cis: LabCluster, admin: Kubectl) -> None:
+    created = cis.run_json("snapshot", "create", "cis")
     admin("create", "configmap", "after-the-snapshot")
     name = created["name"].rpartition("/")[2]
-    product_cli.run_fairlead(cis.lab, "snapshot", "restore", name, "--yes", "cis", timeout=400)
-    wait_until_ready(cis)
+    cis.run("snapshot", "restore", name, "--yes", "cis")
+    cis.wait_until_ready()
     assert "after-the-snapshot" not in admin("get", "configmaps")
     assert_etcd_is_confined(cis)
     assert list_owners(cis, paths.ETCD_SNAPSHOTS) == {"0:0"}
-    product_cli.run_fairlead(cis.lab, "snapshot", "confirm", "cis", timeout=120)
+    cis.run("snapshot", "confirm", "cis")
 
 
-def test_failed_switch_to_root_is_rolled_back_to_the_non_root_container(cis: RunningLab) -> None:
+def test_failed_switch_to_root_is_rolled_back_to_the_non_root_container(cis: LabCluster) -> None:
     container = cis.component("etcd")["Id"]
     broken = {"etcd": {"args": {"heartbeat-interval": "5000"}}}  # longer than the election timeout
-    spec = write_spec(cis.lab, security={"profile": "default", "nonRootEtcd": False}, components=broken)
-    assert not cis.fairlead("apply", "-f", str(spec), timeout=400).ok
+    spec = cis.write_spec(security={"profile": "default", "nonRootEtcd": False}, components=broken)
+    assert not cis.fairlead("apply", "-f", str(spec)).ok
     eventually(lambda: cis.kubectl.try_run("get", "--raw", "/readyz").ok, "the API server is ready")
     assert cis.component("etcd")["Id"] == container
     assert_etcd_is_confined(cis)
 
 
-def test_cluster_can_opt_out_and_in_again(cis: RunningLab, admin: KubectlUser) -> None:
-    address = get_address(cis, CONTROL_PLANE)
-    apply_spec(cis.lab, security={"profile": "default", "nonRootEtcd": False})
+def test_cluster_can_opt_out_and_in_again(cis: LabCluster, admin: Kubectl) -> None:
+    address = cis.address(CONTROL_PLANE)
+    cis.apply(security={"profile": "default", "nonRootEtcd": False})
     assert read_etcd_status(cis)["Uid"] == "0"
     eventually(lambda: admin.connect(WORKER, address, 2379) == OPEN, "the pod firewall is removed", seconds=30)
-    cis.on_server(f"chown -R 0:0 {paths.ETCD_DATA} && chmod 700 {paths.ETCD}")  # like a cluster that never opted in
-    apply_spec(cis.lab)
+    # The files of a cluster that has never opted in belong to root.
+    cis.shell(cis.node, f"chown -R 0:0 {paths.ETCD_DATA} && chmod 700 {paths.ETCD}")
+    cis.apply()
     assert_etcd_is_confined(cis)
     eventually(lambda: admin.connect(WORKER, address, 2379) == DROPPED, "the pod firewall is back", seconds=30)

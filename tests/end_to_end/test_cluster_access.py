@@ -9,11 +9,10 @@ from pathlib import Path
 from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import CommandResult, try_command
 from fairlead_cli.lab import kubectl, product_cli
+from fairlead_testing.lab.cluster import LabCluster
 
-from .conftest import RunningLab
 
-
-def test_exec_kubeconfigs_grant_their_access_until_the_user_is_revoked(lab: RunningLab, tmp_path: Path) -> None:
+def test_exec_kubeconfigs_grant_their_access_until_the_user_is_revoked(lab: LabCluster, tmp_path: Path) -> None:
     user, config = f"ben-{uuid.uuid4().hex[:6]}", tmp_path / "config"
 
     def run_fairlead(*arguments: str, stdin: str | None = None) -> None:
@@ -38,7 +37,7 @@ def test_exec_kubeconfigs_grant_their_access_until_the_user_is_revoked(lab: Runn
         "static": "--static --read-only --ttl 10m",
     }
     for name, options in kinds.items():
-        run_fairlead("kubeconfig", lab.lab.name, *options.split(), "--out", str(tmp_path / name))
+        run_fairlead("kubeconfig", lab.name, *options.split(), "--out", str(tmp_path / name))
     shutil.rmtree(config / "kube" / "cache")
 
     assert f"fairlead:{user}" in run_kubectl("admin", "auth whoami").output
@@ -65,7 +64,7 @@ def test_exec_kubeconfigs_grant_their_access_until_the_user_is_revoked(lab: Runn
     assert run_kubectl("admin", "get nodes").ok
 
     revoked = lab.fairlead("user", "revoke", user)
-    assert f"certs rotate {lab.lab.name} --ca cluster" in revoked.errors
+    assert f"certs rotate {lab.name} --ca cluster" in revoked.errors
     shutil.rmtree(config / "kube" / "cache")  # Otherwise, the plugin contacts the controller again after a minute.
     refused = run_kubectl("admin", "get nodes")
     assert (refused.ok, "revoked" in refused.errors) == (False, True)

@@ -10,27 +10,24 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.shipped_files import SPEC
+from fairlead_testing.lab.cluster import NODE_COMPONENTS, LabCluster
 from fairlead_testing.lab.leftovers import find_leftovers
+from fairlead_testing.lab.workloads import eventually
 
-from .conftest import NODE_COMPONENTS, RunningLab
-
-APPLY_TIMEOUT_SECONDS = 300.0
 LEAVING_NODE, STAYING_NODE = "lab-3", "lab-2"
 WORKERS = "workers: {match: {}}"
 SpecWriter = Callable[[str, str], Path]
 
 
 @pytest.fixture
-def write(lab: RunningLab, tmp_path: Path) -> SpecWriter:
+def write(lab: LabCluster, tmp_path: Path) -> SpecWriter:
     """A function that writes the lab's spec with one string replaced, and returns its path."""
 
     def write_changed_spec(old: str, new: str) -> Path:
         directory = tmp_path / "spec"
         shutil.copytree(SPEC.parent / "zones", directory / "zones", dirs_exist_ok=True)
-        text = prepare_spec(lab.lab).read_text(encoding="utf-8")
+        text = lab.spec_file.read_text(encoding="utf-8")
         assert old in text
         (directory / "cluster.yaml").write_text(text.replace(old, new), encoding="utf-8")
         return directory / "cluster.yaml"
@@ -39,30 +36,29 @@ def write(lab: RunningLab, tmp_path: Path) -> SpecWriter:
 
 
 @pytest.fixture
-def without_one(lab: RunningLab, write: SpecWriter) -> Iterator[RunningLab]:
+def without_one(lab: LabCluster, write: SpecWriter) -> Iterator[LabCluster]:
     """The lab with its last worker removed from the cluster. The worker rejoins after the test."""
     apply_spec_file(lab, write(WORKERS, "workers: {match: {zone: b}}"))
     yield lab
-    apply_spec_file(lab, prepare_spec(lab.lab))
+    apply_spec_file(lab, lab.spec_file)
 
 
-def apply_spec_file(lab: RunningLab, spec: Path) -> None:
-    result = lab.fairlead("apply", "-f", str(spec), timeout=APPLY_TIMEOUT_SECONDS)
-    assert result.ok, result.output + result.errors
+def apply_spec_file(lab: LabCluster, spec: Path) -> None:
+    lab.run("apply", "-f", str(spec))
 
 
-def get_node_cluster(lab: RunningLab, node: str) -> str:
+def get_node_cluster(lab: LabCluster, node: str) -> str:
     """Return the name of a node's cluster, as `fairlead node ls` reports it."""
     nodes = json.loads(lab.fairlead("node", "ls", "-o", "json").output)
     [match] = [entry for entry in nodes if entry["name"] == f"nodes/{node}"]
     return str(match.get("cluster", "")).removeprefix("clusters/")
 
 
-def list_node_names(lab: RunningLab) -> list[str]:
+def list_node_names(lab: LabCluster) -> list[str]:
     return [node["metadata"]["name"] for node in lab.get("nodes")["items"]]
 
 
-def test_node_gets_labels_and_cluster_from_its_token(lab: RunningLab) -> None:
+def test_node_gets_labels_and_cluster_from_its_token(lab: LabCluster) -> None:
     nodes = {
         node["name"].removeprefix("nodes/"): node
         for node in json.loads(lab.fairlead("node", "ls", "-o", "json").output)
@@ -75,74 +71,50 @@ def test_node_gets_labels_and_cluster_from_its_token(lab: RunningLab) -> None:
     assert {get_node_cluster(lab, name) for name in nodes} == {"lab"}
 
 
-def test_worker_leaves_cleanly_and_can_rejoin(lab: RunningLab, write: SpecWriter) -> None:
-    containers_before = lab.containers(STAYING_NODE)
-    agent = lab.on_server("docker inspect -f '{{.Id}} {{.State.StartedAt}}' fairlead-agent", node=LEAVING_NODE)
+def test_worker_leaves_cleanly_and_can_rejoin(lab: LabCluster, write: SpecWriter) -> None:
+    runs = lab.runs(STAYING_NODE)
+    agent = lab.shell(LEAVING_NODE, "docker inspect -f '{{.Id}} {{.State.StartedAt}}' fairlead-agent")
     try:
         apply_spec_file(lab, write(WORKERS, "workers: {match: {zone: b}}"))
         assert lab.components(LEAVING_NODE) == []
         assert get_node_cluster(lab, LEAVING_NODE) == ""
-        assert find_leftovers(partial(lab.on_server, node=LEAVING_NODE)) == []
-        wait_until(
-            lambda: LEAVING_NODE not in list_node_names(lab),
-            description="the Node is deleted",
-            timeout=30,
-            advice=lambda: "",
-        )
-        assert agent == lab.on_server(
-            "docker inspect -f '{{.Id}} {{.State.StartedAt}}' fairlead-agent", node=LEAVING_NODE
-        )
+        assert find_leftovers(partial(lab.shell, LEAVING_NODE)) == []
+        eventually(lambda: LEAVING_NODE not in list_node_names(lab), "the Node is deleted", 30)
+        assert agent == lab.shell(LEAVING_NODE, "docker inspect -f '{{.Id}} {{.State.StartedAt}}' fairlead-agent")
     finally:
-        apply_spec_file(lab, prepare_spec(lab.lab))
+        apply_spec_file(lab, lab.spec_file)
     assert lab.components(LEAVING_NODE) == sorted(NODE_COMPONENTS)
     assert get_node_cluster(lab, LEAVING_NODE) == "lab"
     assert LEAVING_NODE in list_node_names(lab)
-    assert [
-        (container["Id"], container["RestartCount"])
-        for container in lab.containers(STAYING_NODE)
-        if is_component(container)
-    ] == [(container["Id"], container["RestartCount"]) for container in containers_before if is_component(container)]
+    assert lab.runs(STAYING_NODE) == runs
 
 
-def is_component(container: dict[str, object]) -> bool:
-    config = container["Config"]
-    assert isinstance(config, dict)
-    return "fairlead.component" in config["Labels"]
-
-
-def test_pods_start_on_a_rejoined_node(without_one: RunningLab, lab: RunningLab) -> None:
-    apply_spec_file(lab, prepare_spec(lab.lab))
+def test_pods_start_on_a_rejoined_node(without_one: LabCluster, lab: LabCluster) -> None:
+    apply_spec_file(lab, lab.spec_file)
     name = "came-back"
     overrides = {"spec": {"nodeSelector": {"kubernetes.io/hostname": LEAVING_NODE}}}
     lab.kubectl("run", name, "--image=nginx", f"--overrides={json.dumps(overrides)}")
     try:
-        lab.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=90s", timeout=100)
+        lab.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=90s")
         assert lab.kubectl("exec", name, "--", "getent", "ahostsv4", "kubernetes").split()[0] == "10.96.0.1"
     finally:
-        lab.kubectl("delete", "pod", name, "--timeout=60s", timeout=70)
+        lab.kubectl("delete", "pod", name, "--timeout=60s")
 
 
-def test_the_control_plane_takes_pods_only_while_there_are_no_workers(lab: RunningLab, write: SpecWriter) -> None:
+def test_the_control_plane_takes_pods_only_while_there_are_no_workers(lab: LabCluster, write: SpecWriter) -> None:
     assert list_taint_keys(lab) == ["node-role.kubernetes.io/control-plane"]
     try:
         apply_spec_file(lab, write(WORKERS, "workers: {match: {zone: nowhere}}"))
-        wait_until(
-            lambda: list_taint_keys(lab) == [], description="the taint is removed", timeout=30, advice=lambda: ""
-        )
+        eventually(lambda: list_taint_keys(lab) == [], "the taint is removed", 30)
         lab.kubectl("taint", "node", lab.node, "example.com/mine=yes:PreferNoSchedule")
     finally:
-        apply_spec_file(lab, prepare_spec(lab.lab))
+        apply_spec_file(lab, lab.spec_file)
     expected_taints = {"example.com/mine", "node-role.kubernetes.io/control-plane"}
-    wait_until(
-        lambda: set(list_taint_keys(lab)) == expected_taints,
-        description="the taint is restored",
-        timeout=30,
-        advice=lambda: "",
-    )
+    eventually(lambda: set(list_taint_keys(lab)) == expected_taints, "the taint is restored", 30)
     lab.kubectl("taint", "node", lab.node, "example.com/mine-")
 
 
-def list_taint_keys(lab: RunningLab) -> list[str]:
+def list_taint_keys(lab: LabCluster) -> list[str]:
     """Return the taint keys of the control plane node."""
     return [taint["key"] for taint in lab.get("node", lab.node)["spec"].get("taints", [])]
 
@@ -156,7 +128,7 @@ def list_taint_keys(lab: RunningLab) -> list[str]:
     ],
 )
 def test_another_cluster_cannot_claim_an_assigned_or_reserved_node(
-    without_one: RunningLab, write: SpecWriter, node: str, reason: str
+    without_one: LabCluster, write: SpecWriter, node: str, reason: str
 ) -> None:
     spec = write("controlPlane: {count: 1}", f"controlPlane: {{nodes: [{node}]}}")
     spec.write_text(spec.read_text(encoding="utf-8").replace("name: lab", "name: other"), encoding="utf-8")

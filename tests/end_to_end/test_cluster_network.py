@@ -13,8 +13,7 @@ import pytest
 from fairlead_cli.bringup.processes import try_command
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
-
-from .conftest import RunningLab
+from fairlead_testing.lab.cluster import LabCluster
 
 WELCOME_TEXT = "Welcome to nginx!"
 PAYLOAD_BYTES = 1 << 20  # Much larger than any MTU, so full-size packets must get through.
@@ -34,9 +33,9 @@ def build_fetch_script(host: str, port: int, path: str = "", filler: int = 0) ->
 class NginxPods:
     """An nginx pod on each node, with one Service in front of all of them."""
 
-    def __init__(self, lab: RunningLab) -> None:
+    def __init__(self, lab: LabCluster) -> None:
         self.lab = lab
-        self.nodes = lab.lab.nodes
+        self.nodes = lab.nodes
 
     def create(self) -> None:
         """Create the pods and the Service, and wait until the pods are Ready."""
@@ -45,11 +44,11 @@ class NginxPods:
         self.lab.kubectl("expose", "pod", f"on-{self.nodes[0]}", "--name=each", "--type=NodePort", "--port=8080",
                          "--target-port=80", "--selector=app=each")  # fmt: skip
         names = [f"pod/on-{node}" for node in self.nodes]
-        self.lab.kubectl("wait", "--for=condition=Ready", *names, "--timeout=120s", timeout=130)
+        self.lab.kubectl("wait", "--for=condition=Ready", *names, "--timeout=120s")
 
     def remove(self) -> None:
         """Delete the pods and the Service if they exist."""
-        self.lab.kubectl("delete", "service,pod", "--selector=app=each", "--timeout=60s", timeout=70)
+        self.lab.kubectl("delete", "service,pod", "--selector=app=each", "--timeout=60s")
 
     def get_pod_ip(self, node: str) -> str:
         """Return the IP address of the pod on a node."""
@@ -85,7 +84,7 @@ def build_node_pod(node: str) -> dict[str, object]:
 
 
 @pytest.fixture(scope="module")
-def pods(lab: RunningLab) -> Iterator[NginxPods]:
+def pods(lab: LabCluster) -> Iterator[NginxPods]:
     """A running pod on each node."""
     nginx_pods = NginxPods(lab)
     nginx_pods.remove()

@@ -9,14 +9,13 @@ import pytest
 
 from fairlead_testing.images.engine_image import build_rootfs, import_test_image
 from fairlead_testing.images.small_registry import SmallRegistry
-from fairlead_testing.lab.history_lab import build_stateful_set, retry
+from fairlead_testing.lab.fleet_images import push_images
 from fairlead_testing.lab.workloads import (
     DROPPED,
     OPEN,
-    KubectlUser,
-    apply_spec,
     build_network_policy,
     build_pod,
+    build_stateful_set,
     eventually,
 )
 from fairlead_testing.network_namespaces import listen_in_container
@@ -28,8 +27,6 @@ from fairlead_wire.protocol.pod_runtimes import (
     CONTAINERD_USER_HOSTS,
 )
 
-from .conftest import push_images
-
 NODE, DOCKER_NODE, NAMESPACE = "lab-3", "lab-2", "runtimes"
 POOLS = {"converted": {"match": {"runtime": "containerd"}, "runtime": "containerd"}}
 LIST_POD_PROCESSES = "pgrep --full '^sleep 86400' || true"
@@ -38,10 +35,10 @@ LIST_POD_PROCESSES = "pgrep --full '^sleep 86400' || true"
 @pytest.fixture(scope="module")
 def kube(lab):
     """The lab after the conversion, with a volume that was written on Docker."""
-    kube = KubectlUser(lab.lab, NAMESPACE)
+    kube = lab.kubectl.in_namespace(NAMESPACE)
     push_images(lab, {"containerd": "fairlead/containerd:2.4.3-1"})
-    apply_spec(lab.lab)
-    assert lab.fairlead("node", "label", NODE, "runtime=containerd").ok
+    lab.apply()
+    lab.run("node", "label", NODE, "runtime=containerd")
     kube("delete", "namespace", NAMESPACE, "--ignore-not-found")
     kube("create", "namespace", NAMESPACE)
     kube("label", "namespace", NAMESPACE, "pod-security.kubernetes.io/enforce=privileged")
@@ -49,8 +46,8 @@ def kube(lab):
     daemon["spec"] = {key: daemon["spec"][key] for key in ("selector", "template")}
     daemon["spec"]["template"]["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
     kube.apply_objects(build_stateful_set("keeper", node=NODE), daemon)
-    retry(lambda: kube.run_in("keeper-0", "echo kept > /data/file"))
-    apply_spec(lab.lab, pools=POOLS)
+    kube.run_when_started("keeper-0", "echo kept > /data/file")
+    lab.apply(pools=POOLS)
     yield kube
     kube("delete", "namespace", NAMESPACE, "--wait=false")
 
@@ -60,16 +57,16 @@ def read_runtime(kube, node):
 
 
 def assert_pods_have_moved(lab, kube, runtime):
-    eventually(lambda: read_runtime(kube, NODE) == runtime, f"the Node reports {runtime}", 30)
-    assert retry(lambda: kube.run_in("keeper-0", "getent hosts kubernetes.default >&2 && cat /data/file")) == "kept"
-    retry(lambda: kube.run_in("daemonset/daemon", "getent hosts kubernetes.default"))
-    assert len(lab.on_server(LIST_POD_PROCESSES, node=NODE).split()) == 1
+    assert read_runtime(kube, NODE) == runtime
+    assert kube.run_when_started("keeper-0", "getent hosts kubernetes.default >&2 && cat /data/file") == "kept"
+    kube.run_when_started("daemonset/daemon", "getent hosts kubernetes.default")
+    assert len(lab.shell(NODE, LIST_POD_PROCESSES).split()) == 1
 
 
 def test_conversion_keeps_volumes_and_leaves_no_pod_in_docker(lab, kube):
     assert_pods_have_moved(lab, kube, "containerd")
     assert read_runtime(kube, DOCKER_NODE) == "docker"
-    assert lab.on_server("docker ps -aq --filter label=io.kubernetes.docker.type", node=NODE) == ""
+    assert lab.shell(NODE, "docker ps -aq --filter label=io.kubernetes.docker.type") == ""
 
 
 def test_network_policy_affects_only_its_pod(kube):
@@ -81,8 +78,7 @@ def test_network_policy_affects_only_its_pod(kube):
 def test_pod_runs_the_latest_build_of_an_image_from_docker(lab, kube, tmp_path):
     for version in ("first", "second"):
         (tmp_path / "Dockerfile").write_text(f"FROM nginx\nENV BUILD={version}\n")
-        result = lab.fairlead("docker", "build", "--node", NODE, "-t", "built:1", str(tmp_path), timeout=120)
-        assert result.ok, result.errors
+        lab.run("docker", "build", "--node", NODE, "-t", "built:1", str(tmp_path))
         kube.apply_objects(build_pod(version, NODE, container={"image": "built:1", "imagePullPolicy": "Never"}))
         assert kube.run_in(version, "echo $BUILD") == version
 
@@ -103,13 +99,13 @@ def serve_registry(lab, name, directory):
     subprocess.run(["openssl", "req", *options.split()], cwd=directory, check=True, capture_output=True, timeout=60)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(directory / "ca.crt", directory / "key")
-    lab.on_server(f"cp /etc/hosts /tmp/hosts && echo 127.0.0.1 {name} quay.io >> /etc/hosts", node=NODE)
+    lab.shell(NODE, f"cp /etc/hosts /tmp/hosts && echo 127.0.0.1 {name} quay.io >> /etc/hosts")
     listener = tls.wrap_socket(listen_in_container(NODE), server_side=True)
     try:
         with closing(SmallRegistry(build_rootfs(), listener)) as registry:
             yield registry
     finally:
-        lab.on_server("cat /tmp/hosts > /etc/hosts", node=NODE)
+        lab.shell(NODE, "cat /tmp/hosts > /etc/hosts")
 
 
 def build_small_pod(name, image):
@@ -118,14 +114,13 @@ def build_small_pod(name, image):
 
 def test_public_image_names_resolve_to_a_private_mirror_and_to_the_fleet_despite_a_default(lab, kube, tmp_path):
     def run(*args):
-        result = lab.fairlead(*map(str, args))
-        assert result.ok, result.errors
+        lab.run(*map(str, args))
 
     def read_sources():
-        return lab.on_server(f"cat {CONTAINERD_PULL_SOURCES}", node=NODE)
+        return lab.shell(NODE, f"cat {CONTAINERD_PULL_SOURCES}")
 
     default = f"{CONTAINERD_USER_HOSTS}/_default"
-    lab.on_server(f"mkdir -p {default} && echo '[host.\"http://127.0.0.1:1\"]' > {default}/hosts.toml", node=NODE)
+    lab.shell(NODE, f"mkdir -p {default} && echo '[host.\"http://127.0.0.1:1\"]' > {default}/hosts.toml")
     with serve_registry(lab, "mirror.test", tmp_path) as mirror, import_test_image() as local_image:
         host, mirror.login = f"mirror.test:{mirror.port}", "robot:mirror-secret"
         (tmp_path / "password").write_text("mirror-secret")
@@ -142,13 +137,13 @@ def test_public_image_names_resolve_to_a_private_mirror_and_to_the_fleet_despite
     run("registry", "rm", host, "--yes")
     eventually(lambda: "mirror-secret" not in read_sources(), "the password is deleted", 30)
     run("registry", "rm", "quay.io", "--yes")
-    lab.on_server(f"rm -r {default}", node=NODE)
+    lab.shell(NODE, f"rm -r {default}")
 
 
 def test_ca_in_the_nodes_trust_store_applies_without_a_manual_restart(lab, kube, tmp_path):
     def read_processes():
         container = "docker inspect --format '{{.State.Pid}}' fairlead-containerd"
-        return lab.on_server(f"{container}; {LIST_POD_PROCESSES}", node=NODE)
+        return lab.shell(NODE, f"{container}; {LIST_POD_PROCESSES}")
 
     with serve_registry(lab, "trusted.test", tmp_path) as registry:
         pod = build_small_pod("trusted", f"trusted.test:{registry.port}/app:1")
@@ -157,7 +152,7 @@ def test_ca_in_the_nodes_trust_store_applies_without_a_manual_restart(lab, kube,
         eventually(lambda: "x509" in kube.read("pod/trusted", message), "the certificate is rejected", 60)
         processes, certificate = read_processes(), (tmp_path / "ca.crt").read_text()
         install = f"echo '{certificate}' > /usr/local/share/ca-certificates/trusted.crt && update-ca-certificates"
-        lab.on_server(install, node=NODE)
+        lab.shell(NODE, install)
         kube.apply_objects(pod)
     assert read_processes() == processes
 
@@ -196,19 +191,18 @@ def test_container_metrics_have_labels(kube):
 
 def test_pods_keep_their_processes_when_containerd_is_replaced(lab, kube):
     def read_container_id():
-        return json.loads(lab.on_server("docker inspect fairlead-containerd", node=NODE))[0]["Id"]
+        return json.loads(lab.shell(NODE, "docker inspect fairlead-containerd"))[0]["Id"]
 
-    processes, container = lab.on_server(LIST_POD_PROCESSES, node=NODE), read_container_id()
-    apply_spec(lab.lab, pools=POOLS, components={"containerd": {"config": {"debug": {"level": "warn"}}}})
+    processes, container = lab.shell(NODE, LIST_POD_PROCESSES), read_container_id()
+    lab.apply(pools=POOLS, components={"containerd": {"config": {"debug": {"level": "warn"}}}})
     assert read_container_id() != container
     kube.apply_objects(build_pod("later", NODE))
-    assert lab.on_server(LIST_POD_PROCESSES, node=NODE) == processes
+    assert lab.shell(NODE, LIST_POD_PROCESSES) == processes
 
 
 def test_conversion_back_leaves_nothing_of_containerd(lab, kube):
-    result = lab.fairlead("node", "label", NODE, "runtime-", "--yes", timeout=300)
-    assert result.ok, result.output + result.errors
+    lab.run("node", "label", NODE, "runtime-", "--yes")
     assert_pods_have_moved(lab, kube, "docker")
     paths = f"{CONTAINERD_HOME} {CONTAINERD_ROOT} {CONTAINERD_STATE} /run/netns/cni-*"
-    assert lab.on_server(f"ls -d {paths} 2>/dev/null; pgrep -af '^{CONTAINERD_HOME}'; true", node=NODE) == ""
-    apply_spec(lab.lab)
+    assert lab.shell(NODE, f"ls -d {paths} || true; pgrep -af '^{CONTAINERD_HOME}' || true") == ""
+    lab.apply()

@@ -12,38 +12,37 @@ from fairlead_cli.bringup.processes import run_checked, start_detached
 from fairlead_cli.lab import network, product_cli
 from fairlead_cli.lab.controller import group, postgres, process
 from fairlead_cli.lab.images.image_source import SERVER_IMAGES, ImageSource
+from fairlead_testing.lab.controller_process import stop_controller
 from fairlead_testing.lab.released_lab import MixedLab, install_release, run_released_fleet
-from fairlead_testing.lab.workloads import KubectlUser, build_pod
+from fairlead_testing.lab.workloads import build_pod, eventually
 
 NAME = "migrated"
 
 
 def read_node_endpoints(lab: MixedLab) -> dict[str, Any]:
-    [node] = json.loads(lab.fairlead("fleet", "endpoints", "--output=json"))["nodes"]
+    [node] = json.loads(lab.run("fleet", "endpoints", "--output=json"))["nodes"]
     return dict(node)
 
 
 def test_released_fleet_moves_to_postgres_and_a_new_address_without_restarts(tmp_path: Path) -> None:
     with run_released_fleet(NAME, install_release("19ac166", tmp_path)) as lab:
-        user, addresses = KubectlUser(lab.lab, "default"), network.require_addresses(lab.lab)
+        user, addresses = lab.kubectl, network.require_addresses(lab.lab)
         user.apply_objects(build_pod("stays"))
         runs, pod = lab.wait_for_health(), user.read("pod/stays", ".status.containerStatuses")
-        (audit := tmp_path / "audit.jsonl").write_text(lab.fairlead("audit", "ls", "--all", "--output=json"))
+        (audit := tmp_path / "audit.jsonl").write_text(lab.run("audit", "ls", "--all", "--output=json"))
         new = group.list_members(replace(lab.lab, controllers=2), addresses)[0]
         postgres.ensure_server(lab.lab, addresses)
         group.prepare_files([new])
 
         # The released agent reconnects to the migrated controller at the old address.
         program, data = product_cli.find_executable("fairlead-controller"), lab.lab.controller_data
-        lab.stop_controller()
+        stop_controller(lab.lab)
         source = ("--from", data / "fairlead.db", "--database-url-file", new.url_file)
         run_checked([program, "restore", "--data", data, *source], timeout=120, advice="")
         options = ("--listen", str(addresses.host), "--shared-dir", lab.lab.shared_directory)
         start_detached([program, "serve", "--data", data, *options], process.get_log_path(lab.lab))
         assert lab.wait_for_health() == runs
-        assert (
-            json.loads(lab.fairlead("fleet", "show", "--output=json"))["high_availability"]["database"] == "postgresql"
-        )
+        assert json.loads(lab.run("fleet", "show", "--output=json"))["high_availability"]["database"] == "postgresql"
         assert read_node_endpoints(lab)["state"] == "agent_too_old"
 
         # A standby at the new address takes over, and the old address is never used again.
@@ -52,15 +51,15 @@ def test_released_fleet_moves_to_postgres_and_a_new_address_without_restarts(tmp
         [server] = ImageSource().build([SERVER_IMAGES[lab.lab.docker]], print)
         group.assign_addresses(new.lab, addresses, server.images[0])
         new.start()
-        lab.fairlead("fleet", "set-endpoints", str(new.address))
-        lab.until(lambda: read_node_endpoints(lab)["state"] == "stored", "the agent stores the new address")
-        lab.on_server("docker stop fairlead-agent")
-        lab.stop_controller()
-        lab.on_server("docker start fairlead-agent")
+        lab.run("fleet", "set-endpoints", str(new.address))
+        eventually(lambda: read_node_endpoints(lab)["state"] == "stored", "the agent stores the new address")
+        lab.shell(lab.node, "docker stop fairlead-agent")
+        stop_controller(lab.lab)
+        lab.shell(lab.node, "docker start fairlead-agent")
         group.wait_for_leader([new])
-        lab.until(lambda: read_node_endpoints(lab)["state"] == "current", "the agent uses the new address")
+        eventually(lambda: read_node_endpoints(lab)["state"] == "current", "the agent uses the new address")
 
         assert (lab.wait_for_health(), user.read("pod/stays", ".status.containerStatuses")) == (runs, pod)
-        assert f"{new.address}:{process.ENROLL_PORT}" in lab.fairlead("token", "create")
-        lab.fairlead("snapshot", "create", NAME)
-        lab.fairlead("audit", "verify", "--file", str(audit))
+        assert f"{new.address}:{process.ENROLL_PORT}" in lab.run("token", "create")
+        lab.run("snapshot", "create", NAME)
+        lab.run("audit", "verify", "--file", str(audit))

@@ -14,7 +14,9 @@ from fairlead_cli.images import archive
 from fairlead_cli.lab import install
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.fault_lab import FaultLab, get_container_ids, run_lab_command
+from fairlead_testing.lab.cluster import get_container_ids
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.workloads import eventually
 from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES
 
 NAME = "emulated"
@@ -44,20 +46,16 @@ def images():
 @pytest.fixture(scope="module")
 def lab(images, tmp_path_factory):
     """A one-node lab whose server has the cross-built images as emulated/NAME:1."""
-    try:
-        result = run_lab_command("up", "--name", NAME, "--servers", "1", "--addons", "basic", timeout=TIMEOUT_SECONDS)
-        assert result.returncode == 0, result.stdout + result.stderr
-        renamed = [
-            archive.Image(image.config, image.layers, (f"emulated/{name}:1",))
-            for name, built in images.items()
-            for image in archive.read_images_in_place(built.archive)
-        ]
-        path, running = tmp_path_factory.mktemp("emulated") / "images.tar", FaultLab(Lab(NAME, 1))
-        archive.write_archive(renamed, path)
-        docker.load_archive(running.node, path, TIMEOUT_SECONDS)
-        yield running
-    finally:
-        run_lab_command("down", "--name", NAME, timeout=TIMEOUT_SECONDS)
+    renamed = [
+        archive.Image(image.config, image.layers, (f"emulated/{name}:1",))
+        for name, built in images.items()
+        for image in archive.read_images_in_place(built.archive)
+    ]
+    path = tmp_path_factory.mktemp("emulated") / "images.tar"
+    archive.write_archive(renamed, path)
+    with run_lab(Lab(NAME, 1), "--addons=basic") as cluster:
+        docker.load_archive(cluster.node, path, TIMEOUT_SECONDS)
+        yield cluster
 
 
 @pytest.mark.parametrize("name", COMMANDS)
@@ -65,19 +63,23 @@ def test_image_has_the_platform_and_its_program_runs(lab, name):
     command, expected = COMMANDS[name]
     program, argument = command.split()
     image = f"emulated/{name}:1"
-    assert lab.on_server(f"docker inspect --format '{{{{.Os}}}}/{{{{.Architecture}}}}' {image}").strip() == PLATFORM
-    assert expected in lab.on_server(f"docker run --rm --network none --entrypoint {program} {image} {argument} 2>&1")
+    assert (
+        lab.shell(lab.node, f"docker inspect --format '{{{{.Os}}}}/{{{{.Architecture}}}}' {image}").strip() == PLATFORM
+    )
+    assert expected in lab.shell(
+        lab.node, f"docker run --rm --network none --entrypoint {program} {image} {argument} 2>&1"
+    )
 
 
 def test_emulated_agent_manages_the_node_and_rejects_images_of_another_platform(lab):
     """The emulated agent regards its node as the other architecture, so it cannot restart a native component."""
     before = get_container_ids(lab.wait_for_health())
-    lab.on_server(f"docker rm --force {install.AGENT_CONTAINER} fairlead-coredns")
-    lab.until(lambda: lab.node_state() == "unreachable", "the controller notices that the agent is gone")
+    lab.shell(lab.node, f"docker rm --force {install.AGENT_CONTAINER} fairlead-coredns")
+    eventually(lambda: not lab.is_agent_connected(lab.node), "the controller notices that the agent is gone")
     install.start_agent(lab.lab, lab.node, "emulated/agent:1", set())
-    lab.until(lambda: lab.list_unhealthy() == ["coredns"], "the agent reports the missing component", timeout=300)
-    lab.until(lambda: PLATFORM in json.dumps(lab.concerns()), "a concern names the node's platform")
+    eventually(lambda: lab.list_unhealthy() == ["coredns"], "the agent reports the missing component", 300)
+    eventually(lambda: PLATFORM in json.dumps(lab.get_cluster()["concerns"]), "a concern names the node's platform")
     del before["coredns"]
     assert get_container_ids(lab.runs()) == before
-    machine = lab.fairlead("docker", "run", "--node", lab.node, "--rm", "emulated/busybox:1", "uname", "-m")
+    machine = lab.run("docker", "run", "--node", lab.node, "--rm", "emulated/busybox:1", "uname", "-m")
     assert machine.strip() == KERNEL_ARCHITECTURES[PLATFORM]

@@ -1,37 +1,29 @@
 """A cluster with `network.plugin: none` and kube-router, with one node on each runtime. The tests run in order."""
 
-import json
 import os
 from functools import partial
 
 import pytest
 
-from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import kube_router
-from fairlead_testing.lab.bare_servers import run_bare_servers
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.fleet_images import push_images
+from fairlead_testing.lab.labs import run_bare_servers
 from fairlead_testing.lab.leftovers import find_leftovers
 from fairlead_testing.lab.workloads import (
     DNS_EGRESS_RULE,
     OPEN,
     REFUSED,
     RESOLVE_SCRIPT,
-    KubectlUser,
-    apply_spec,
     build_network_policy,
     build_pod,
     build_service,
     eventually,
-    wait_for_ready_cluster,
     wait_for_value,
-    write_spec,
 )
 from fairlead_testing.programs import ensure_helm
-
-from .conftest import RunningLab, push_images
-
-pytestmark = pytest.mark.usefixtures("failure_report")
 
 LAB = Lab("cni", 2)
 DOCKER, CONTAINERD = LAB.nodes
@@ -46,22 +38,22 @@ FOREIGN_FILES = ("/opt/cni/bin/foreign", "/opt/cni/bin/vlan", "/etc/cni/net.d/fo
 KUBE_ROUTER_FILES = ("/etc/cni/net.d/10-kuberouter.conflist", "/var/lib/cni/networks")
 KUBE_ROUTER_CHAINS = ("KUBE-ROUTER-", "KUBE-NWPLCY-", "KUBE-POD-FW-")
 
-kube, system = KubectlUser(LAB, "default"), KubectlUser(LAB, "kube-system")
-run_fairlead = partial(product_cli.run_fairlead, LAB, timeout=400)
+kube = LabCluster(LAB).kubectl
+system = kube.in_namespace("kube-system")
 
 
 @pytest.fixture(scope="module")
 def lab():
     """A cluster without a CNI, whose servers have kube-router's image."""
     archive = kube_router.ensure_image_archive()
-    with run_bare_servers(LAB.name) as servers:
+    with run_bare_servers(LAB) as servers:
         servers.join()
         for node in LAB.nodes:
             docker.load_archive(node, archive, timeout=300)
-        run_fairlead("node", "label", CONTAINERD, "runtime=containerd")
-        result = servers.apply(json.dumps(SPEC))
-        assert result.ok, result.output + result.errors
-        yield RunningLab(LAB)
+        servers.run("node", "label", CONTAINERD, "runtime=containerd")
+        servers.spec_fields = SPEC
+        servers.apply()
+        yield servers
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +64,7 @@ def pods(lab):
 
 
 def list_nodes_with_cni_concern(lab):
-    [cluster] = json.loads(lab.fairlead("status", "-o", "json").output)["clusters"]
+    cluster = lab.get_cluster()
     return sorted(node for concern in cluster["concerns"] if concern["subject"] == "cni" for node in concern["nodes"])
 
 
@@ -80,12 +72,12 @@ def wait_for_routes(lab):
     """Wait for BGP. Until then, packets for the other node's pods would leave the lab through the default route."""
     for node, other in DIRECTIONS:
         script = f"ip route show {kube.read(f'node/{other}', '.spec.podCIDR')}"
-        eventually(partial(lab.on_server, script, node=node), f"{node} has a route to the pods of {other}")
+        eventually(partial(lab.shell, node, script), f"{node} has a route to the pods of {other}")
 
 
 def assert_new_pods_communicate(lab, prefix):
     """Check that a new pod on each node reaches the other node's pod, by IP address and by its Service's DNS name."""
-    wait_for_ready_cluster(LAB)
+    lab.wait_until_ready()
     kube.apply_objects(*(build_pod(f"{prefix}-{node}", node) for node in LAB.nodes))
     wait_for_routes(lab)
     for node, other in DIRECTIONS:
@@ -98,11 +90,11 @@ def test_apply_completes_and_the_cluster_awaits_a_cni(lab):
     assert kube.list_runtimes() == ["docker", "containerd"]
     for node in LAB.nodes:
         assert not {"flannel", "network-policies"} & set(lab.components(node))
-        assert lab.on_server("ls -A /etc/cni/net.d 2>/dev/null; true", node=node) == ""
+        assert lab.shell(node, "ls -A /etc/cni/net.d || true") == ""
 
 
 def test_change_to_flannel_is_refused(lab):
-    result = lab.fairlead("apply", "-f", str(write_spec(LAB, **{**SPEC, "network": {"plugin": "flannel"}})))
+    result = lab.try_apply(network={"plugin": "flannel"})
     assert not result.ok
     assert "spec.network.plugin" in result.errors
 
@@ -113,7 +105,7 @@ def test_apply_waits_for_a_cni_in_a_chart(lab, tmp_path, monkeypatch):
     (tmp_path / "cni/templates").mkdir(parents=True)
     (tmp_path / "cni/Chart.yaml").write_text("{apiVersion: v2, name: cni, version: 1.0.0}")
     (tmp_path / "cni/templates/all.yaml").write_text(kube_router.MANIFEST.read_text())
-    apply_spec(LAB, **SPEC, charts=[{"name": "cni", "namespace": "kube-system", "chart": str(tmp_path / "cni")}])
+    lab.apply(charts=[{"name": "cni", "namespace": "kube-system", "chart": str(tmp_path / "cni")}])
     dns_pods = lab.get("pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns")["items"]
     assert sorted(pod["spec"]["nodeName"] for pod in dns_pods if pod["status"]["phase"] == "Running") == LAB.nodes
     wait_for_value(partial(list_nodes_with_cni_concern, lab), [])
@@ -141,47 +133,47 @@ def test_network_policy_with_the_usual_dns_rule(lab, pods, node, other):
 
 
 def test_snapshot_restore(lab, pods):
-    snapshot = product_cli.run_fairlead_json(LAB, "snapshot", "create", LAB.name, timeout=120)
+    snapshot = lab.run_json("snapshot", "create", LAB.name)
     kube("create", "configmap", "after-the-snapshot")
-    run_fairlead("snapshot", "restore", snapshot["name"].rpartition("/")[2], "--yes", LAB.name)
-    run_fairlead("snapshot", "confirm", LAB.name, "--yes")
+    lab.run("snapshot", "restore", snapshot["name"].rpartition("/")[2], "--yes", LAB.name)
+    lab.run("snapshot", "confirm", LAB.name, "--yes")
     assert_new_pods_communicate(lab, "restored")
     assert "after-the-snapshot" not in kube("get", "configmaps")
 
 
 def test_cluster_ca_rotation(lab, pods):
-    run_fairlead("certs", "rotate", LAB.name, "--ca", "cluster", "--yes", LAB.name, "--pause-before-drop")
-    run_fairlead("kubeconfig", LAB.name, "--out", str(LAB.kubeconfig))
+    lab.run("certs", "rotate", LAB.name, "--ca", "cluster", "--yes", LAB.name, "--pause-before-drop")
+    lab.refresh_kubeconfig()
     # Like any workload that calls the API server, the CNI must load the new CA.
     system("rollout", "restart", "daemonset/kube-router")
     system("rollout", "status", "daemonset/kube-router", "--timeout=120s")
-    run_fairlead("rollout", "confirm", LAB.name, "--yes")
+    lab.run("rollout", "confirm", LAB.name, "--yes")
     assert_new_pods_communicate(lab, "rotated")
 
 
 def create_foreign_files(lab, node):
-    lab.on_server(f"test -x /opt/cni/bin/vlan && echo kept | tee {' '.join(FOREIGN_FILES)}", node=node)
+    lab.shell(node, f"test -x /opt/cni/bin/vlan && echo kept | tee {' '.join(FOREIGN_FILES)}")
 
 
 def assert_foreign_files_remain(lab, node):
-    assert lab.on_server(f"cat {' '.join(FOREIGN_FILES)}", node=node).split() == ["kept"] * len(FOREIGN_FILES)
-    assert lab.on_server("ls -A /opt/cni/bin", node=node).split() == ["foreign", "vlan"]
-    lab.on_server(f"ls {' '.join(KUBE_ROUTER_FILES)}", node=node)
+    assert lab.shell(node, f"cat {' '.join(FOREIGN_FILES)}").split() == ["kept"] * len(FOREIGN_FILES)
+    assert lab.shell(node, "ls -A /opt/cni/bin").split() == ["foreign", "vlan"]
+    lab.shell(node, f"ls {' '.join(KUBE_ROUTER_FILES)}")
 
 
 def test_node_remove_deletes_only_fairleads_plugins_and_rules(lab, pods):
     def list_leftovers():
-        found = find_leftovers(partial(lab.on_server, node=CONTAINERD), KUBE_ROUTER_CHAINS)
+        found = find_leftovers(partial(lab.shell, CONTAINERD), KUBE_ROUTER_CHAINS)
         return {item for item in found if not item.startswith("route ")}  # all routes are kube-router's
 
     create_foreign_files(lab, CONTAINERD)
     kube("delete", "pods", "--all")
-    run_fairlead("node", "remove", CONTAINERD, "--yes", CONTAINERD)
+    lab.run("node", "remove", CONTAINERD, "--yes", CONTAINERD)
     assert_foreign_files_remain(lab, CONTAINERD)
     wait_for_value(list_leftovers, {*FOREIGN_FILES, *KUBE_ROUTER_FILES}, seconds=15)
 
 
 def test_cluster_delete_keeps_foreign_files_on_the_docker_node(lab, pods):
     create_foreign_files(lab, DOCKER)
-    run_fairlead("cluster", "delete", LAB.name, "--yes", LAB.name, "--destroy-data")
+    lab.run("cluster", "delete", LAB.name, "--yes", LAB.name, "--destroy-data")
     assert_foreign_files_remain(lab, DOCKER)

@@ -17,23 +17,22 @@ from fairlead_cli.client import connect
 from fairlead_cli.top.fleet import TopApp
 from fairlead_testing.controller.browser import open_dashboard, run_web_command, wait_until_live
 from fairlead_testing.controller.top_screen import wait_for_screen
-from fairlead_testing.lab.pod_runtime import RUNTIME
 
 
 @contextmanager
 def pause_coredns(lab, node):
-    lab.on_server("docker pause fairlead-coredns", node=node)
+    lab.shell(node, "docker pause fairlead-coredns")
     try:
         yield
     finally:
-        lab.on_server("docker unpause fairlead-coredns || true", node=node)
+        lab.shell(node, "docker unpause fairlead-coredns || true")
 
 
 async def test_dashboard_and_top_show_a_fault_and_its_recovery(lab, pod, tmp_path):
     directory, name, unhealthy_node = (
         Path(os.environ.get("FAIRLEAD_PICTURES", tmp_path)),
-        lab.lab.name,
-        lab.lab.nodes[-1],
+        lab.name,
+        lab.nodes[-1],
     )
     pod_node = lab.get("pod", pod)["spec"]["nodeName"]
     async with run_web_command(name) as link, open_dashboard(link) as page:
@@ -46,13 +45,13 @@ async def test_dashboard_and_top_show_a_fault_and_its_recovery(lab, pod, tmp_pat
 
         await page.goto(f"/nodes/{pod_node}")
         # The page lists only Docker's containers.
-        await expect(page.locator("#containers")).to_contain_text(f"default/{pod}" if RUNTIME == "docker" else RUNTIME)
+        await expect(page.locator("#containers")).to_contain_text(f"default/{pod}")
         await page.goto(f"/clusters/{name}")
         await take_screenshot("cluster", f"{name} ready", "Revision")
         await page.get_by_role("link", name=re.compile("^Revision")).first.click()
         await take_screenshot("revision", "Full spec", "fairlead/v1")
         await page.goto(f"/logs?component=kube-proxy&on={name}")
-        for node in lab.lab.nodes:
+        for node in lab.nodes:
             await expect(page.locator(f"#log [data-node={node}]:not(.failure)").first).to_be_attached()
         await wait_until_live(page)
         await page.goto("/")
@@ -77,4 +76,4 @@ async def test_dashboard_and_top_show_a_fault_and_its_recovery(lab, pod, tmp_pat
             await page.goto("/")
             await take_screenshot("phone", "1 unhealthy")
         await expect(page.locator("#summary")).to_contain_text(f"Cluster {name} is ready", timeout=90_000)
-        await expect(page.locator(".tile.healthy")).to_have_count(len(lab.lab.nodes))
+        await expect(page.locator(".tile.healthy")).to_have_count(len(lab.nodes))

@@ -13,8 +13,7 @@ import pytest
 from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.lab import product_cli
 from fairlead_testing.docker_cli.terminal import run_in_terminal
-
-from .conftest import RunningLab
+from fairlead_testing.lab.cluster import LabCluster
 
 IMAGE = "fairlead/kubelet:v1.37.2"
 NAME = "change-me"
@@ -23,30 +22,30 @@ SHELL_ARGS = ("--entrypoint", "sh", IMAGE)
 
 
 @pytest.fixture(autouse=True)
-def clean(docker_lab: RunningLab) -> Iterator[None]:
+def clean(docker_lab: LabCluster) -> Iterator[None]:
     """Remove the test's containers and images before and after each test."""
     script = (
-        f"docker rm -fv $(docker ps -aqf name=^{NAME}) 2>/dev/null;"
-        f" docker rmi -f $(docker images -q '{NAME}*' | sort -u) 2>/dev/null; true"
+        f"docker rm -fv $(docker ps -aqf name=^{NAME}) || true;"
+        f" docker rmi -f $(docker images -q '{NAME}*' | sort -u) || true"
     )
-    for node in docker_lab.lab.nodes:
-        docker_lab.on_server(script, node=node)
+    for node in docker_lab.nodes:
+        docker_lab.shell(node, script)
     yield
-    for node in docker_lab.lab.nodes:
-        docker_lab.on_server(script, node=node)
+    for node in docker_lab.nodes:
+        docker_lab.shell(node, script)
 
 
-def run_docker(lab: RunningLab, verb: str, *args: str) -> CommandResult:
+def run_docker(lab: LabCluster, verb: str, *args: str) -> CommandResult:
     """Run a `fairlead docker` command on the first node."""
     return lab.fairlead("docker", verb, "--node", lab.node, *args)
 
 
-def inspect_on_node(lab: RunningLab, format: str, name: str = NAME, node: str = "") -> str:
+def inspect_on_node(lab: LabCluster, format: str, name: str = NAME, node: str = "") -> str:
     """Return the output of `docker inspect`, run directly on a node."""
-    return lab.on_server(f"docker inspect -f '{format}' {name}", node=node).strip()
+    return lab.shell(node or lab.node, f"docker inspect -f '{format}' {name}").strip()
 
 
-def test_run_returns_the_output_and_exit_code_of_its_command(docker_lab: RunningLab) -> None:
+def test_run_returns_the_output_and_exit_code_of_its_command(docker_lab: LabCluster) -> None:
     script = "echo out; echo err >&2; exit 7"
     result = run_docker(docker_lab, "run", "--rm", *SHELL_ARGS, "-c", script)
     assert (result.code, result.output, result.errors) == (7, "out\n", "err\n")
@@ -55,8 +54,8 @@ def test_run_returns_the_output_and_exit_code_of_its_command(docker_lab: Running
     assert run_docker(docker_lab, "run", "--rm", "nosuch.invalid/image").code == 125
 
 
-def test_container_lifecycle_commands_work_on_both_nodes(docker_lab: RunningLab) -> None:
-    nodes = docker_lab.lab.nodes
+def test_container_lifecycle_commands_work_on_both_nodes(docker_lab: LabCluster) -> None:
+    nodes = docker_lab.nodes
     lines_per_node = [f"{node}  {NAME}" for node in nodes]
 
     def list_output_lines(*args: str) -> list[str]:
@@ -74,36 +73,34 @@ def test_container_lifecycle_commands_work_on_both_nodes(docker_lab: RunningLab)
     assert list_output_lines("start", "--all", NAME) == lines_per_node
     assert list_output_lines("restart", "--all", "-t", "1", NAME) == lines_per_node
     assert [line.split()[0] for line in list_output_lines("ps", "--all", "-f", f"name=^{NAME}$")[1:]] == nodes
-    docker_lab.on_server(f"docker rm -f {NAME}", node=nodes[1])
+    docker_lab.shell(nodes[1], f"docker rm -f {NAME}")
     partial_result = docker_lab.fairlead("docker", "start", "--all", NAME)
     assert (partial_result.code, partial_result.output) == (1, f"{nodes[0]}  {NAME}\n")
     assert re.match(rf"Error: {nodes[1]}: No such container", partial_result.errors)
     assert list_output_lines("rm", "-f", "--all", NAME) == lines_per_node[:1]
 
 
-def test_committed_and_tagged_image_can_be_run(docker_lab: RunningLab) -> None:
+def test_committed_and_tagged_image_can_be_run(docker_lab: LabCluster) -> None:
     assert run_docker(docker_lab, "run", "--name", NAME, *SHELL_ARGS, "-c", "echo changed >/file").ok
     change = 'ENTRYPOINT ["cat", "/file"]'
     committed = run_docker(docker_lab, "commit", "-m", "why", "-c", change, "--no-pause", NAME, f"{NAME}:one")
     assert committed.output.strip() == inspect_on_node(docker_lab, "{{.Id}}", f"{NAME}:one")
     assert run_docker(docker_lab, "tag", f"{NAME}:one", f"{NAME}:two").ok
-    assert docker_lab.on_server(f"docker run --rm {NAME}:two") == "changed\n"
+    assert docker_lab.shell(docker_lab.node, f"docker run --rm {NAME}:two") == "changed\n"
     assert run_docker(docker_lab, "run", "--rm", f"{NAME}:two").output == "changed\n"
 
 
-def test_build_runs_on_both_nodes(docker_lab: RunningLab, tmp_path: Path) -> None:
+def test_build_runs_on_both_nodes(docker_lab: LabCluster, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text(f'FROM {IMAGE}\nARG A\nRUN echo "is $A" >/file\nCOPY . /c/\nENTRYPOINT []\n')
     (tmp_path / ".dockerignore").write_text("big\n")
     (tmp_path / "big").write_bytes(bytes(5_000_000))
     (tmp_path / "small").write_text("small\n")
-    result = docker_lab.fairlead(
-        "docker", "build", "--all", "-t", NAME, "--build-arg", "A=it", str(tmp_path), timeout=300
-    )
+    result = docker_lab.fairlead("docker", "build", "--all", "-t", NAME, "--build-arg", "A=it", str(tmp_path))
     assert result.code == 0, result.errors
-    for node in docker_lab.lab.nodes:
+    for node in docker_lab.nodes:
         assert f'{node}  Step 3/5 : RUN echo "is $A" >/file' in result.output.splitlines()
         assert (
-            docker_lab.on_server(f"docker run --rm {NAME} sh -c 'cat /file; cd /c; echo *'", node=node)
+            docker_lab.shell(node, f"docker run --rm {NAME} sh -c 'cat /file; cd /c; echo *'")
             == "is it\nDockerfile small\n"
         )
     (tmp_path / "Dockerfile").write_text(f"FROM {IMAGE}\nRUN exit 3\n")
@@ -112,8 +109,8 @@ def test_build_runs_on_both_nodes(docker_lab: RunningLab, tmp_path: Path) -> Non
     assert "returned a non-zero code: 3" in failed.errors
 
 
-def test_interactive_commands_work_in_a_terminal(docker_lab: RunningLab) -> None:
-    command = (str(product_cli.find_executable("fairlead")), "--context", docker_lab.lab.name, "docker")
+def test_interactive_commands_work_in_a_terminal(docker_lab: LabCluster) -> None:
+    command = (str(product_cli.find_executable("fairlead")), "--context", docker_lab.name, "docker")
     node_args = ("--node", docker_lab.node)
     with run_in_terminal(
         *command, "run", "-it", *node_args, "--name", NAME, *SHELL_ARGS, rows=33, columns=99
@@ -140,9 +137,9 @@ def test_interactive_commands_work_in_a_terminal(docker_lab: RunningLab) -> None
         assert terminal.wait_for_exit()[0] == 5
 
 
-def test_exec_round_trips_large_binary_input(docker_lab: RunningLab) -> None:
+def test_exec_round_trips_large_binary_input(docker_lab: LabCluster) -> None:
     assert run_docker(docker_lab, "run", "-d", "--name", NAME, *SHELL_ARGS, "-c", LOOP_SCRIPT).ok
-    command = [str(product_cli.find_executable("fairlead")), "--context", docker_lab.lab.name, "docker", "exec", "-i"]
+    command = [str(product_cli.find_executable("fairlead")), "--context", docker_lab.name, "docker", "exec", "-i"]
     payload = bytes(range(256)) * 40_000
     result = subprocess.run(
         [*command, "--node", docker_lab.node, NAME, "cat"], input=payload, capture_output=True, timeout=120, check=False
@@ -150,7 +147,7 @@ def test_exec_round_trips_large_binary_input(docker_lab: RunningLab) -> None:
     assert (result.returncode, result.stdout == payload, result.stderr) == (0, True, b"")
 
 
-def test_managed_containers_are_protected_unless_forced(docker_lab: RunningLab) -> None:
+def test_managed_containers_are_protected_unless_forced(docker_lab: LabCluster) -> None:
     """With `--force`, the container is restarted and an event records the request."""
     managed_container = "fairlead-coredns"
     for args in (("stop", managed_container), ("restart", managed_container), ("rm", "-f", managed_container)):

@@ -12,8 +12,7 @@ import pytest
 
 from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.lab import product_cli
-
-from .conftest import RunningLab
+from fairlead_testing.lab.cluster import LabCluster
 
 NAME = "read-me"
 IMAGE = "fairlead/kubelet:v1.37.2"
@@ -24,18 +23,18 @@ SCRIPT = "echo out; echo err >&2; echo more; exec sleep 3600"
 
 
 @pytest.fixture(scope="module")
-def read_me(docker_lab: RunningLab) -> Iterator[str]:
+def read_me(docker_lab: LabCluster) -> Iterator[str]:
     """The name of a container that runs on both nodes and has written logs. Every node has its image."""
-    for node in docker_lab.lab.nodes:
-        docker_lab.on_server(USE_CLASSIC_TABLE, node=node)
-        docker_lab.on_server(
-            f"docker rm -f {NAME} 2>/dev/null; docker run -d --name {NAME} --label kind=read -p 127.0.0.1::80 "
+    for node in docker_lab.nodes:
+        docker_lab.shell(node, USE_CLASSIC_TABLE)
+        docker_lab.shell(
+            node,
+            f"docker rm -f {NAME}; docker run -d --name {NAME} --label kind=read -p 127.0.0.1::80 "
             f"-v read-me-data:/data --entrypoint sh {IMAGE} -c '{SCRIPT}'",
-            node=node,
         )
     yield NAME
-    for node in docker_lab.lab.nodes:
-        docker_lab.on_server(f"docker rm -fv {NAME}; docker volume rm read-me-data", node=node)
+    for node in docker_lab.nodes:
+        docker_lab.shell(node, f"docker rm -fv {NAME}; docker volume rm read-me-data")
 
 
 def parse_table(text: str) -> list[list[str]]:
@@ -44,11 +43,11 @@ def parse_table(text: str) -> list[list[str]]:
     return [re.split(r" {2,}", re.sub(relative_time, "N", line)) for line in text.splitlines()]
 
 
-def assert_matches_docker(lab: RunningLab, command: str, node: str = "") -> str:
+def assert_matches_docker(lab: LabCluster, command: str, node: str = "") -> str:
     """Assert that `docker` on the node prints the same as `fairlead docker`, and return the output."""
     node = node or lab.node
     args = [arg.strip("'") for arg in re.findall(r"'[^']*'|\S+", command)]
-    docker_output = lab.on_server(f"docker {command}", node=node)
+    docker_output = lab.shell(node, f"docker {command}")
     result = lab.fairlead("docker", args[0], "--node", node, *args[1:])
     actual, expected = parse_table(result.output), parse_table(docker_output)
     if args[0] == "images":  # Images with the same creation time are listed in any order.
@@ -68,31 +67,31 @@ def assert_matches_docker(lab: RunningLab, command: str, node: str = "") -> str:
         f"logs -t --since 24h {NAME}",
     ],
 )
-def test_output_matches_docker(docker_lab: RunningLab, command: str) -> None:
+def test_output_matches_docker(docker_lab: LabCluster, command: str) -> None:
     """A sample only: tests/integration/api compares all commands and options on one Docker Engine."""
-    for node in docker_lab.lab.nodes:
+    for node in docker_lab.nodes:
         assert_matches_docker(docker_lab, command, node)
 
 
 @pytest.mark.usefixtures("read_me")
-def test_logs_keep_stdout_and_stderr_separate(docker_lab: RunningLab) -> None:
+def test_logs_keep_stdout_and_stderr_separate(docker_lab: LabCluster) -> None:
     result = docker_lab.fairlead("docker", "logs", "--node", docker_lab.node, NAME)
     assert (result.output, result.errors) == ("out\nmore\n", "err\n")
 
 
 @pytest.mark.usefixtures("read_me")
-def test_commands_cover_both_nodes_at_once(docker_lab: RunningLab) -> None:
-    nodes = docker_lab.lab.nodes
+def test_commands_cover_both_nodes_at_once(docker_lab: LabCluster) -> None:
+    nodes = docker_lab.nodes
     ps_lines = docker_lab.fairlead("docker", "ps", "--all", "-f", f"name=^{NAME}$").output.splitlines()
     assert [line.split()[0] for line in ps_lines] == ["NODE", *nodes]
-    logs = docker_lab.fairlead("docker", "logs", "--cluster", docker_lab.lab.name, NAME).output
+    logs = docker_lab.fairlead("docker", "logs", "--cluster", docker_lab.name, NAME).output
     assert sorted(logs.splitlines()) == sorted(f"{node}  {word}" for node in nodes for word in ("out", "more"))
     entries = json.loads(docker_lab.fairlead("docker", "images", "--all", "-o", "json").output)
     assert [entry["node"] for entry in entries] == nodes
     assert all(IMAGE in [tag for image in entry["images"] for tag in image["tags"]] for entry in entries)
 
 
-def test_ps_marks_managed_containers(docker_lab: RunningLab) -> None:
+def test_ps_marks_managed_containers(docker_lab: LabCluster) -> None:
     output = docker_lab.fairlead("docker", "ps", "--node", docker_lab.node).output
     assert re.search(r"PORTS +FAIRLEAD +NAMES$", output.splitlines()[0])
     assert re.search(r" kubelet +fairlead-kubelet$", output, re.MULTILINE)
@@ -100,18 +99,18 @@ def test_ps_marks_managed_containers(docker_lab: RunningLab) -> None:
 
 
 @pytest.mark.usefixtures("read_me")
-def test_stats_prints_a_row_for_each_node(docker_lab: RunningLab) -> None:
+def test_stats_prints_a_row_for_each_node(docker_lab: LabCluster) -> None:
     lines = docker_lab.fairlead("docker", "stats", "--all", "--no-stream", NAME).output.splitlines()
     assert lines[0].split()[:3] == ["NODE", "CONTAINER", "ID"]
-    for line, node in zip(lines[1:], docker_lab.lab.nodes, strict=True):
+    for line, node in zip(lines[1:], docker_lab.nodes, strict=True):
         assert re.match(rf"{node} +[0-9a-f]{{12}} +{NAME} +\d+\.\d\d% +\d.*iB / \d.*iB +\d", line)
 
 
-def test_a_log_is_followed_as_it_is_written(docker_lab: RunningLab) -> None:
+def test_a_log_is_followed_as_it_is_written(docker_lab: LabCluster) -> None:
     node, name = docker_lab.node, "read-me-now"
     script = "echo one; while [ ! -e /go ]; do sleep 0.1; done; echo two; exec sleep 3600"
     start = f"docker run -d --name {name} --entrypoint sh {IMAGE} -c '{script}'"
-    docker_lab.on_server(f"docker rm -f {name} 2>/dev/null; {start}")
+    docker_lab.shell(docker_lab.node, f"docker rm -f {name}; {start}")
     command = [
         str(product_cli.find_executable("fairlead")),
         "--context",
@@ -127,16 +126,16 @@ def test_a_log_is_followed_as_it_is_written(docker_lab: RunningLab) -> None:
         try:
             assert process.stdout is not None
             assert process.stdout.readline() == "one\n"
-            docker_lab.on_server(f"docker exec {name} sh -c ': > /go'")
+            docker_lab.shell(docker_lab.node, f"docker exec {name} sh -c ': > /go'")
             start_time = time.monotonic()
             assert process.stdout.readline() == "two\n"
             assert time.monotonic() - start_time < 5
         finally:
             process.kill()
-            docker_lab.on_server(f"docker rm -f {name}")
+            docker_lab.shell(docker_lab.node, f"docker rm -f {name}")
 
 
-def test_missing_container_is_reported(docker_lab: RunningLab) -> None:
+def test_missing_container_is_reported(docker_lab: LabCluster) -> None:
     result: CommandResult = docker_lab.fairlead("docker", "logs", "--node", docker_lab.node, "none")
     assert result.code == 1
     assert re.match(rf"Error: {docker_lab.node}: .*none.*\n  → ", result.errors)

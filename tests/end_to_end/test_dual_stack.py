@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.lab import ipv6, network, product_cli
+from fairlead_cli.lab import ipv6, network
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import lab_command
 from fairlead_testing.lab.leftovers import find_leftovers
 from fairlead_testing.lab.workloads import (
     DNS_EGRESS_RULE,
     DROPPED,
     OPEN,
     RESOLVE_SCRIPT,
-    KubectlUser,
-    apply_spec,
     build_connect_script,
     build_ingress,
     build_network_policy,
@@ -25,17 +25,13 @@ from fairlead_testing.lab.workloads import (
     build_service,
     eventually,
     fetch_page,
-    wait_for_ready_cluster,
     wait_for_value,
-    write_spec,
 )
 
-from .conftest import RunningLab, lab_command
 from .test_tenants import TENANTS
 
-pytestmark = pytest.mark.usefixtures("failure_report")
-
 LAB = Lab("dual", 2)
+CLUSTER = LabCluster(LAB)
 CONTROL_PLANE, WORKER = LAB.nodes
 DIRECTIONS = [(CONTROL_PLANE, WORKER), (WORKER, CONTROL_PLANE)]
 SPEC = {
@@ -48,7 +44,7 @@ POD_IPS, CLUSTER_IPS, EXTERNAL_IPS = ".status.podIPs[*].ip", ".spec.clusterIPs[*
 HOST_NETWORK_PORT = 8088
 HOST_FORWARDING = Path("/proc/sys/net/ipv6/conf/all/forwarding")
 
-admin, shop, blog = (KubectlUser(LAB, namespace) for namespace in ("plain", "shop", "blog"))
+admin, shop, blog = (CLUSTER.kubectl.in_namespace(namespace) for namespace in ("plain", "shop", "blog"))
 
 
 def build_web_pod(name, node, port=80, **spec):
@@ -68,8 +64,8 @@ def lab():
         result = lab_command("up", "--name", LAB.name, "--servers", "2", *options)
         assert result.returncode == 0, result.stdout + result.stderr
         assert HOST_FORWARDING.read_text() == forwarding
-        product_cli.run_fairlead(LAB, "node", "label", WORKER, "runtime=docker")
-        apply_spec(LAB, **SPEC)
+        CLUSTER.run("node", "label", WORKER, "runtime=docker")
+        CLUSTER.apply(**SPEC)
         admin("create", "namespace", admin.namespace)
         admin("label", "namespace", admin.namespace, "pod-security.kubernetes.io/enforce=privileged")
         for user in (admin, shop, blog):
@@ -78,7 +74,7 @@ def lab():
         admin.apply_objects(
             *(build_web_pod(f"host-{node}", node, HOST_NETWORK_PORT, hostNetwork=True) for node in LAB.nodes)
         )
-        yield RunningLab(LAB)
+        yield LabCluster(LAB)
     finally:
         lab_command("down", "--name", LAB.name)
 
@@ -133,7 +129,7 @@ def connect_from_pod(user, pod, targets):
 
 
 def connect_from_node(lab, node, targets):
-    return dict(line.split("=") for line in lab.on_server(build_connect_script(targets), node=node).splitlines())
+    return dict(line.split("=") for line in lab.shell(node, build_connect_script(targets)).splitlines())
 
 
 def wait_until_open(user, pod, targets):
@@ -149,7 +145,7 @@ def fetch_target(address, port, host=""):
 
 
 def test_cluster_is_ready_on_both_runtimes():
-    wait_for_ready_cluster(LAB)
+    CLUSTER.wait_until_ready()
     assert admin.list_runtimes() == ["containerd", "docker"]
 
 
@@ -243,7 +239,7 @@ def test_pod_firewall_closes_etcd_the_kubelets_and_the_controller(lab, family, o
 def test_change_to_single_stack_is_refused(lab):
     ipv4_pool = {"loadBalancer": {"addresses": [network.require_addresses(LAB).load_balancer_range]}}
     ipv4_network = SPEC["network"] | {"pods": "10.244.0.0/16", "services": "10.96.0.0/12"}
-    path = write_spec(LAB, **{**SPEC, "network": ipv4_network}, addons=ipv4_pool)
+    path = CLUSTER.write_spec(**{**SPEC, "network": ipv4_network}, addons=ipv4_pool)
     result = lab.fairlead("apply", "-f", str(path))
     assert not result.ok
     assert "spec.network.pods" in result.errors
@@ -253,10 +249,10 @@ def test_ipv6_works_after_a_reboot(lab):
     address = read_address(admin, f"service/{WORKER}", CLUSTER_IPS, 6)
     docker.run("restart", "--time", "25", WORKER, timeout=90)
     wait_for_value(partial(admin.connect, CONTROL_PLANE, address), OPEN, 120)
-    assert f"{get_lab_address(6, WORKER)}/64" in lab.on_server("ip -6 address", node=WORKER)
-    wait_for_ready_cluster(LAB)
+    assert f"{get_lab_address(6, WORKER)}/64" in lab.shell(WORKER, "ip -6 address")
+    CLUSTER.wait_until_ready()
 
 
 def test_deleted_cluster_leaves_no_interfaces_routes_or_rules(lab):
-    product_cli.run_fairlead(LAB, "cluster", "delete", LAB.name, "--yes", LAB.name, "--destroy-data", timeout=300)
-    wait_for_value(partial(find_leftovers, partial(lab.on_server, node=WORKER)), [], 15)
+    CLUSTER.run("cluster", "delete", LAB.name, "--yes", LAB.name, "--destroy-data")
+    wait_for_value(partial(find_leftovers, partial(lab.shell, WORKER)), [], 15)

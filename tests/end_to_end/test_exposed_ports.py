@@ -6,10 +6,10 @@ from ipaddress import ip_address
 import pytest
 
 from fairlead_agent.pod_network.node_firewall_rules import TABLE
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host import docker
 from fairlead_testing.agent.firewall_network import create_host
 from fairlead_testing.lab.systemd_servers import get_server_address, run_on_server
+from fairlead_testing.lab.workloads import eventually
 
 SERVER_ADDRESSES = {4: "203.0.113.1", 6: "2001:db8:60::1"}
 CLIENT_ADDRESSES = {4: "203.0.113.9", 6: "2001:db8:60::9"}
@@ -125,7 +125,7 @@ async def test_agent_alone_closes_the_ports_again_after_its_table_was_deleted(cl
             assert await find_reachable_ports(cluster) >= exposed
         finally:
             run_on_server(cluster.node, "docker unpause fairlead-agent")
-        wait_until(has_table, description="the agent has restored its table", timeout=60, advice="", period=0.2)
+        eventually(has_table, "the agent has restored its table", 60)
         assert await find_reachable_ports(cluster) == PUBLIC_PORTS
     finally:
         run_on_server(cluster.node, "docker unpause fairlead-controller")

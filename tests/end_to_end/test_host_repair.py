@@ -5,9 +5,9 @@ import json
 import pytest
 
 from fairlead_agent.pod_network.node_firewall_rules import TABLE as NODE_FIREWALL_TABLE
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_testing.lab.installed_cluster import GREETING
 from fairlead_testing.lab.systemd_servers import power_off, power_on, run_on_server
+from fairlead_testing.lab.workloads import eventually, wait_for_value
 from fairlead_wire.protocol.conditions import INGRESS_HOST_PORTS
 
 pytestmark = pytest.mark.timeout(1800)
@@ -75,13 +75,7 @@ def find_broken_traffic(cluster):
 
 
 def wait_for_traffic(cluster):
-    wait_until(
-        lambda: not find_broken_traffic(cluster),
-        description="all traffic works",
-        timeout=60,
-        advice=lambda: f"Broken: {find_broken_traffic(cluster)}\n{cluster.describe()}",
-        period=1,
-    )
+    wait_for_value(lambda: find_broken_traffic(cluster), "")
 
 
 def list_container_ids(cluster):
@@ -114,7 +108,7 @@ def test_status_reports_a_blocked_ingress_port(cluster):
     rule = "OUTPUT -p tcp --dport 443 -m addrtype --dst-type LOCAL -j RETURN"
     run_on_server(cluster.node, f"iptables -t nat -I {rule}")
     try:
-        wait_until(is_reported, description="status reports the port", timeout=90, advice=cluster.describe, period=3)
+        eventually(is_reported, "status reports the port", 90)
     finally:
         run_on_server(cluster.node, f"iptables -t nat -D {rule}")
 

@@ -9,16 +9,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.lab import network
-from fairlead_testing.lab.workloads import (
-    KubectlUser,
-    apply_spec,
-    build_ingress,
-    build_object,
-    build_pod,
-    build_service,
-    eventually,
-    write_spec,
-)
+from fairlead_testing.lab.workloads import build_ingress, build_object, build_pod, build_service, eventually
 
 BASIC_AUTH = Path(__file__).parents[2] / "docs/examples/basic-auth.yaml"
 NGINX = "nginx.ingress.kubernetes.io"
@@ -31,7 +22,7 @@ def build_annotated_ingress(name, annotations, backend="web", **spec):
 
 def try_ingress(lab, annotations, **spec):
     document = json.dumps(build_annotated_ingress("tried", annotations, **spec))
-    return KubectlUser(lab.lab, "default").attempt("create", "--dry-run=server", "-f", "-", stdin=document)
+    return lab.kubectl.try_run("create", "--dry-run=server", "-f", "-", stdin=document)
 
 
 def fetch_status(address, name, password=""):
@@ -67,10 +58,10 @@ def test_an_ingress_of_another_controller_is_left_alone(lab):
 
 @pytest.fixture
 def user(lab):
-    kubectl_user = KubectlUser(lab.lab, "protected")
+    kubectl_user = lab.kubectl.in_namespace("protected")
     kubectl_user("create", "namespace", "protected")
     yield kubectl_user
-    apply_spec(lab.lab)
+    lab.apply()
     kubectl_user("delete", "namespace", "protected")
 
 
@@ -83,9 +74,9 @@ def test_ingress_supports_allow_lists_basic_auth_and_external_names(lab, user):
         "forwardAuth": {"staff": "http://basic-auth.protected/"},
         "allowExternalNames": True,
     }
-    plan = lab.fairlead("plan", "-f", str(write_spec(lab.lab, addons={"ingress": settings})), "-o", "json")
+    plan = lab.fairlead("plan", "-f", str(lab.write_spec(addons={"ingress": settings})), "-o", "json")
     assert [impact["kind"] for impact in json.loads(plan.output)["impacts"]] == ["address-lost"]
-    apply_spec(lab.lab, addons={"ingress": settings})
+    lab.apply(addons={"ingress": settings})
 
     user("create", "secret", "generic", "basic-auth", "--from-literal=htpasswd=alice:{PLAIN}right")
     user("apply", "-f", "-", stdin=BASIC_AUTH.read_text())

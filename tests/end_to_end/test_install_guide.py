@@ -9,7 +9,6 @@ import re
 import subprocess
 import textwrap
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +17,6 @@ from rich.console import Console
 
 from fairlead_cli.bringup.progress import create_display
 from fairlead_cli.bringup.steps import run_steps
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import bringup, down, network, product_cli
 from fairlead_cli.lab.host import docker
@@ -27,6 +25,7 @@ from fairlead_cli.lab.spec import prepare_spec
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_controller.web.pages import PATHS
 from fairlead_testing.controller.browser import open_dashboard, run_web_command, wait_until_live
+from fairlead_testing.lab.workloads import eventually
 
 INSTALL_GUIDE = Path(__file__).parents[2] / "docs/getting-started/install.md"
 UNINSTALL_GUIDE = Path(__file__).parents[2] / "docs/guides/uninstall.md"
@@ -164,19 +163,13 @@ def test_a_controller_in_a_container_manages_the_server_that_it_runs_on(server: 
     server.shell(read_guide_block(INSTALL_GUIDE, "mkdir -p ~/.config/fairlead\ndocker run --rm", server.address))
     server.shell(read_guide_block(INSTALL_GUIDE, "docker run -d --name fairlead-controller", server.address))
     server.copy_context()
-    logs = partial(server.shell, "docker logs fairlead-controller 2>&1 | tail")
-    wait_until(server.is_controller_reachable, description="the controller responds", timeout=60, advice=logs)
+    eventually(server.is_controller_reachable, "the controller responds")
     ImageBuilder().load(["agent"])
     server.fairlead("images", "push", AGENT_IMAGE)
     docker.try_run("rmi", AGENT_IMAGE)
     assert AGENT_IMAGE not in server.shell("docker images --format '{{.Repository}}:{{.Tag}}'")
     server.shell(server.json("token", "create", "--cluster", LAB.name)["command"])
-    wait_until(
-        lambda: [node for node in server.json("node", "ls") if node["state"] == "reachable"],
-        description="the server has joined",
-        timeout=60,
-        advice=lambda: server.shell("docker logs fairlead-agent 2>&1 | tail"),
-    )
+    eventually(lambda: [node["state"] for node in server.json("node", "ls")] == ["reachable"], "the server has joined")
     before = server.containers()
     assert set(before) == {CONTROLLER, "fairlead-agent"}
 

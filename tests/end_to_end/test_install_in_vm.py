@@ -1,7 +1,6 @@
 """`fairlead install` without hosts, on a Debian 13 virtual machine without Docker.
 
-The virtual machine may be emulated, so /var/lib/docker already has the unpacked images. test_install_over_ssh.py covers
-their transfer. An emulated machine also has a slower clock, so the cluster keeps its default timeouts.
+/var/lib/docker already has the unpacked images. test_install_over_ssh.py covers their transfer.
 """
 
 import json
@@ -21,19 +20,19 @@ from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import WITHOUT_DOCKER, write_file_system
 from fairlead_testing.lab.dns_server import start_dns_server
 from fairlead_testing.lab.virtual_machine import (
-    EMULATED_CLOCK_SLOWDOWN,
     build_deployment,
     get_machine_address,
     prepare_server_boot,
     run_virtual_machine,
-    slow_clock_if_emulated,
 )
 from fairlead_testing.lab.workstation import run_as_root
+
+pytestmark = pytest.mark.usefixtures("kvm")
 
 LAB = Lab("single", 1)
 IMAGES = (*RECIPES, "containerd", "controller")
 INSTALL = "fairlead install --bundle fairlead.tar --skip-check etcd-disk"
-INSTALL_TIMEOUT_SECONDS = 1200  # Like all timeouts here, it is measured by the guest's clock.
+INSTALL_TIMEOUT_SECONDS = 1200
 IN_HOME = f'{ENVIRONMENT}unset KUBECONFIG; cd; kubectl() {{ command kubectl --kubeconfig static.kubeconfig "$@"; }}\n'
 SETUP_SCRIPT = """
 echo single > /etc/hostname; hostname single
@@ -76,7 +75,7 @@ def server(tmp_path):
         bringup.create_network(LAB)
         address, gateway = get_machine_address(LAB), network.require_addresses(LAB).host
         start_dns_server(LAB, address.ip + 1, {})
-        boot = slow_clock_if_emulated(prepare_server_boot(WITHOUT_DOCKER, ensure_image_disk(IMAGES), disk))
+        boot = prepare_server_boot(WITHOUT_DOCKER, ensure_image_disk(IMAGES), disk)
         with run_virtual_machine(tmp_path, LAB.bridge, replace(boot, memory="4G")) as machine:
             machine.wait_for_guest_agent()  # Without a network, the boot would wait for two minutes.
             script = SETUP_SCRIPT.format(address=address, gateway=gateway, dns=address.ip + 1)
@@ -88,32 +87,30 @@ def server(tmp_path):
         down.remove_lab(LAB)
 
 
-@pytest.mark.timeout(2100 * EMULATED_CLOCK_SLOWDOWN)
 def test_single_server_gets_docker_and_survives_a_reboot(server):
     def run(script, timeout=STEP_TIMEOUT_SECONDS):
         return server.shell(IN_HOME + script, timeout).strip()
 
-    def retry(script):
+    def wait_for_success(script):
         wait_until(
             lambda: server.attempt(IN_HOME + script, STEP_TIMEOUT_SECONDS)[0] == 0,
             description=f"`{script}` succeeds",
-            timeout=STEP_TIMEOUT_SECONDS * server.clock_slowdown,
+            timeout=STEP_TIMEOUT_SECONDS,
             advice=lambda: run(f"set +e; exec 2>&1; {script}; fairlead status; docker ps --all; true"),
-            period=15,  # kubectl takes CPU time from the cluster
+            period=2,
         )
 
     def wait_for_pod(name):
-        retry(f"kubectl exec deployment/{name} -- getent hosts kubernetes")
+        wait_for_success(f"kubectl exec deployment/{name} -- getent hosts kubernetes")
 
     def start_pod(name):
         pod = {"containers": [{"name": name, "image": "nginx", "imagePullPolicy": "Never"}]}
-        run(f"echo '{json.dumps(build_deployment(name, pod))}' | kubectl create --validate=false -f -")
+        run(f"echo '{json.dumps(build_deployment(name, pod))}' | kubectl create -f -")
         wait_for_pod(name)
 
     assert run("command -v docker || command -v dockerd || true") == ""
     # The console shows the progress, also after a timeout.
     run(f"bash -o pipefail -c '{INSTALL} -y 2>&1 | tee /dev/console'", INSTALL_TIMEOUT_SECONDS)
-    # Under emulation, the credential plugin would take CPU time from the cluster for each call.
     run("cp .config/fairlead/recovery/*/main.kubeconfig static.kubeconfig")
     assert run("docker info --format '{{.LiveRestoreEnabled}}'") == "true"
     start_pod("before")
@@ -124,7 +121,7 @@ def test_single_server_gets_docker_and_survives_a_reboot(server):
     run("systemctl daemon-reload; systemctl restart docker.service")
     wait_for_pod("before")
     assert run("pgrep nginx") == processes
-    retry("kubectl get --raw /api/v1/nodes/single/proxy/metrics/cadvisor | grep -q 'container=.before.'")
+    wait_for_success("kubectl get --raw /api/v1/nodes/single/proxy/metrics/cadvisor | grep -q 'container=.before.'")
 
     server.reboot()
 

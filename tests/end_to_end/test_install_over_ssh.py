@@ -8,11 +8,11 @@ import signal
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.installed_cluster import InstalledCluster
 from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address, run_on_server
+from fairlead_testing.lab.workloads import eventually
 from fairlead_testing.lab.workstation import open_workstation
 
 pytestmark = pytest.mark.timeout(1800)
@@ -136,12 +136,7 @@ def test_short_join_command_joins_a_server(user, cluster):
     command = user.json("fairlead token create")["short_command"]
     assert 0 < len(command) <= 400
     run_on_server(JUMP, command)
-    wait_until(
-        lambda: f"{JUMP} reachable" in " ".join(user.run("fairlead node ls").split()),
-        description="it joins",
-        timeout=120,
-        advice=str,
-    )
+    eventually(lambda: f"{JUMP} reachable" in " ".join(user.run("fairlead node ls").split()), f"{JUMP} has joined")
     user.run(f"fairlead node remove {JUMP} -y")
     user.run(f"fairlead uninstall {JUMP} {OPTIONS}")
     assert run_on_server(JUMP, "docker ps -aq") == ""
@@ -160,7 +155,7 @@ def test_agent_with_an_outdated_address_is_reconnected(user):
           --label fairlead.agent=true -v /var/run/docker.sock:/var/run/docker.sock -v /:/host:rslave \\
           -v /var/lib/fairlead:/var/lib/fairlead $image run --controller=old.invalid:7070 --host-root /host""",
     )
-    wait_until(lambda: "unreachable" in user.run("fairlead node ls"), description="it is away", timeout=120, advice=str)
+    eventually(lambda: "unreachable" in user.run("fairlead node ls"), f"{JUMP} is unreachable")
     assert list(user.json(f"fairlead node reconnect {SECOND} {JUMP} {OPTIONS}")["changes"]) == [JUMP]
     command = run_on_server(JUMP, "docker inspect -f '{{.Config.Cmd}}' fairlead-agent")
     assert command == f"[run --host-root /host --controller {get_server_address(LAB, FIRST)}:7070]"
@@ -169,11 +164,9 @@ def test_agent_with_an_outdated_address_is_reconnected(user):
 def test_restore_refuses_a_file_that_is_not_a_backup(user):
     user.run(f"fairlead controller --host {FIRST} {OPTIONS} restore --from app.yaml", 1)
 
-    wait_until(
+    eventually(
         lambda: f'"connected_nodes": {len(LAB.nodes)}' in user.read_output("fairlead fleet show -o json"),
-        description="all agents are connected",
-        timeout=120,
-        advice=str,
+        "all agents are connected",
     )
     assert user.json("fairlead fleet show")["restore_time"] is None
 
@@ -184,11 +177,10 @@ def test_uninstall_keeps_data(user):
     # The next test shows that the reset of a forgotten server with running components leaves nothing.
     run_on_server(JUMP, "docker stop fairlead-agent")
     forget = f"fairlead node forget {JUMP} --yes {JUMP}"
-    wait_until(
+    eventually(
         lambda: user.run(f"sh -c '{forget} --dry-run >/dev/null; echo $?'").strip() == "0",
-        description="the controller no longer waits for the agent",
-        timeout=300,
-        advice=str,
+        "the controller no longer waits for the agent",
+        300,
     )
     user.run(forget)
     assert "Kubernetes components" in user.run(f"fairlead uninstall {JUMP} {OPTIONS} --dry-run")

@@ -5,12 +5,12 @@ from importlib.metadata import version
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import UNITS
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS, InstalledCluster
 from fairlead_testing.lab.released_lab import install_release
 from fairlead_testing.lab.systemd_servers import reboot, run_on_server
+from fairlead_testing.lab.workloads import eventually
 from fairlead_testing.lab.workstation import create_bundle, install_wheel, open_workstation, provide_wheel_and_bundle
 
 pytestmark = pytest.mark.timeout(3600)
@@ -50,7 +50,7 @@ def list_containers(node, program, field="ID"):
 
 
 def wait_for(description, condition):
-    wait_until(condition, description=description, timeout=300, advice=str, period=0.5)
+    eventually(condition, description, 300)
 
 
 def wait_for_agents(cluster, count):

@@ -13,53 +13,51 @@ from pathlib import Path
 import pytest
 
 from fairlead_agent.pod_network.dns import encode_query
-from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.shipped_files import SPEC
 from fairlead_controller.plan.validation.zone_text import normalize_zone_text
+from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.planner.zones import INVALID_ZONES, MISLEADING_ZONES, VALID_ZONES
 
-from .conftest import RunningLab
 
-
-def resolve_in_pod(lab: RunningLab, pod: str, name: str) -> set[str]:
+def resolve_in_pod(lab: LabCluster, pod: str, name: str) -> set[str]:
     """Return the IPv4 addresses that a name resolves to in a pod."""
     output = lab.kubectl("exec", pod, "--", "getent", "ahostsv4", name)
     return {line.split()[0] for line in output.splitlines()}
 
 
 @pytest.mark.parametrize("name", ["kubernetes", "kubernetes.default", "kubernetes.default.svc.cluster.local"])
-def test_pod_resolves_the_kubernetes_service(lab: RunningLab, pod: str, name: str) -> None:
+def test_pod_resolves_the_kubernetes_service(lab: LabCluster, pod: str, name: str) -> None:
     assert resolve_in_pod(lab, pod, name) == {"10.96.0.1"}
 
 
-def test_pod_resolves_a_service_in_another_namespace(lab: RunningLab, pod: str) -> None:
+def test_pod_resolves_a_service_in_another_namespace(lab: LabCluster, pod: str) -> None:
     assert resolve_in_pod(lab, pod, "kube-dns.kube-system") == {"10.96.0.10"}
 
 
-def test_pod_resolves_names_from_the_zone_file(lab: RunningLab, pod: str) -> None:
+def test_pod_resolves_names_from_the_zone_file(lab: LabCluster, pod: str) -> None:
     assert resolve_in_pod(lab, pod, "www.example.internal") == {"192.0.2.80"}
 
 
-def test_pod_resolves_external_names(lab: RunningLab, pod: str) -> None:
+def test_pod_resolves_external_names(lab: LabCluster, pod: str) -> None:
     # Use the hostname of this image's apt mirror, which `fairlead lab walk` also needs.
     find_mirror = "grep -rhoE 'https?://[^/ ]+' /etc/apt/sources.list /etc/apt/sources.list.d | head -n 1"
     external_host = lab.kubectl("exec", pod, "--", "sh", "-c", f"{find_mirror} 2>/dev/null").strip().rpartition("/")[2]
     assert resolve_in_pod(lab, pod, external_host)
 
 
-def test_a_pod_reaches_a_service_by_its_name(lab: RunningLab, pod: str) -> None:
+def test_a_pod_reaches_a_service_by_its_name(lab: LabCluster, pod: str) -> None:
     lab.kubectl("delete", "service", pod, "--ignore-not-found")
     lab.kubectl("expose", "pod", pod, "--port=8080", "--target-port=80")
     try:
         request = f"exec 3<>/dev/tcp/{pod}.default/8080; printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3"
         retry = f"for try in $(seq 50); do ({request}) && exit 0; sleep 0.2; done; exit 1"
-        page = lab.kubectl("exec", pod, "--", "bash", "-c", retry, timeout=60)
+        page = lab.kubectl("exec", pod, "--", "bash", "-c", retry)
     finally:
         lab.kubectl("delete", "service", pod)
     assert "Welcome to nginx!" in page
 
 
-def list_nodes_that_resolve(lab: RunningLab, name: str, address: str) -> set[str]:
+def list_nodes_that_resolve(lab: LabCluster, name: str, address: str) -> set[str]:
     """Query the CoreDNS of each node once, and return the names of the nodes that respond with this address."""
     nodes = set()
     for node in lab.get("nodes")["items"]:
@@ -72,31 +70,19 @@ def list_nodes_that_resolve(lab: RunningLab, name: str, address: str) -> set[str
     return nodes
 
 
-def list_component_starts(lab: RunningLab) -> set[tuple[str, str]]:
-    """Return the ID and start time of every component's container in the lab."""
-    containers = (container for node in lab.lab.nodes for container in lab.containers(node))
-    return {
-        (container["Id"], container["State"]["StartedAt"])
-        for container in containers
-        if "fairlead.component" in container["Config"]["Labels"]
-    }
-
-
-def test_every_node_serves_new_records_when_apply_returns(lab: RunningLab, tmp_path: Path) -> None:
+def test_every_node_serves_new_records_when_apply_returns(lab: LabCluster, tmp_path: Path) -> None:
     shutil.copytree(SPEC.parent / "zones", tmp_path / "zones")
-    spec = shutil.copy(prepare_spec(lab.lab), tmp_path)
+    spec = shutil.copy(lab.spec_file, tmp_path)
     with (tmp_path / "zones" / "example.internal.zone").open("a") as zone:
         zone.writelines(f"host-{number} IN A 192.0.2.99\n" for number in range(5000))
-    starts = list_component_starts(lab)
+    starts = lab.all_runs()
     try:
-        applied = lab.fairlead("apply", "-f", str(spec), timeout=120)
-        assert applied.ok, applied.output + applied.errors
-        assert list_nodes_that_resolve(lab, "host-4999.example.internal.", "192.0.2.99") == set(lab.lab.nodes)
+        lab.run("apply", "-f", str(spec))
+        assert list_nodes_that_resolve(lab, "host-4999.example.internal.", "192.0.2.99") == set(lab.nodes)
     finally:
-        reverted = lab.fairlead("apply", "-f", str(prepare_spec(lab.lab)), timeout=120)
-    assert reverted.ok, reverted.output + reverted.errors
+        lab.run("apply", "-f", str(lab.spec_file))
     assert not list_nodes_that_resolve(lab, "host-4999.example.internal.", "192.0.2.99")
-    assert list_component_starts(lab) == starts
+    assert lab.all_runs() == starts
 
 
 CHECK_ZONES_SCRIPT = """\
@@ -118,7 +104,7 @@ CoreDNS exits with 1 on an invalid zone, and logs its version once it serves all
 """
 
 
-def test_coredns_and_spec_validation_accept_the_same_zone_files(lab: RunningLab) -> None:
+def test_coredns_and_spec_validation_accept_the_same_zone_files(lab: LabCluster) -> None:
     files = {f"refused-{number}": text for number, (text, _) in enumerate(INVALID_ZONES)}
     files |= {
         f"taken-{number}": text for number, text in enumerate([*VALID_ZONES, *(text for text, _ in MISLEADING_ZONES)])
@@ -128,7 +114,7 @@ def test_coredns_and_spec_validation_accept_the_same_zone_files(lab: RunningLab)
     files |= {f"{name}.conf": block for name, block in blocks.items() if name.startswith("refused")}
     files["taken.conf"] = "".join(block for name, block in blocks.items() if name.startswith("taken"))
     container = lab.component("coredns")["Id"]
-    assert not lab.on_server(CHECK_ZONES_SCRIPT.format(container=container, files=_encode_archive(files)), timeout=120)
+    assert not lab.shell(lab.node, CHECK_ZONES_SCRIPT.format(container=container, files=_encode_archive(files)))
 
 
 def _build_server_block(file: str, port: int) -> str:

@@ -6,11 +6,10 @@ import secrets
 from pathlib import Path
 
 from fairlead_cli.bundle import create
-from fairlead_cli.lab import network, product_cli
+from fairlead_cli.lab import network
 from fairlead_cli.lab.controller import process
 from fairlead_testing.images import small_bundle
-
-from .conftest import RunningLab
+from fairlead_testing.lab.cluster import LabCluster
 
 IMAGE = "example.com/one:1"
 
@@ -24,16 +23,14 @@ def create_unique_bundle(directory: Path) -> Path:
     return directory / "new.tar"
 
 
-def test_bundle_is_uploaded_only_once(lab: RunningLab, tmp_path: Path) -> None:
+def test_bundle_is_uploaded_only_once(lab: LabCluster, tmp_path: Path) -> None:
     file = str(create_unique_bundle(tmp_path))
     registry = f"{network.require_addresses(lab.lab).host}:{process.REGISTRY_PORT}"
     try:
-        first = product_cli.run_fairlead_json(lab.lab, "bundle", "import", file)
+        first = lab.run_json("bundle", "import", file)
         assert (first["registry"], first["sent_blobs"]) == (registry, 2)
-        second = product_cli.run_fairlead_json(lab.lab, "bundle", "import", file)
+        second = lab.run_json("bundle", "import", file)
         assert (second["sent_blobs"], second["sent_bytes"]) == (0, 0)
-        assert IMAGE in [
-            image["reference"] for image in product_cli.run_fairlead_json(lab.lab, "images", "ls")["images"]
-        ]
+        assert IMAGE in [image["reference"] for image in lab.run_json("images", "ls")["images"]]
     finally:
-        product_cli.run_fairlead(lab.lab, "images", "rm", IMAGE)
+        lab.run("images", "rm", IMAGE)

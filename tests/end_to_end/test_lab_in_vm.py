@@ -1,6 +1,6 @@
 """`fairlead lab up` on a machine like a laptop: systemd, cgroup v2, systemd-resolved, AppArmor and a full disk.
 
-The virtual machine may be emulated, so this machine builds and unpacks the images for its cache.
+This machine builds and unpacks the images for the cache of the virtual machine, which has no internet access.
 """
 
 from __future__ import annotations
@@ -25,12 +25,9 @@ from fairlead_testing.images.upstream_release import copy_checkout
 from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import CLOUD_INIT, write_file_system
 from fairlead_testing.lab.dns_server import start_dns_server
-from fairlead_testing.lab.virtual_machine import (
-    RELAXED_LEADER_ELECTION,
-    get_machine_address,
-    prepare_server_boot,
-    run_virtual_machine,
-)
+from fairlead_testing.lab.virtual_machine import get_machine_address, prepare_server_boot, run_virtual_machine
+
+pytestmark = pytest.mark.usefixtures("kvm")
 
 LAB = Lab("laptop", 1)
 HOST_STEPS = {"engine", "network", "preflight", "images", "lab images", "agent image", "unpacked", "registry"}
@@ -82,9 +79,6 @@ def write_installation(root):
         directory.mkdir(parents=True, exist_ok=True)
         unpacked.copy_directory(path, directory)
     copy_checkout(root / "checkout")
-    spec, options = root / "checkout/deploy/lab/cluster.yaml", json.dumps({"args": RELAXED_LEADER_ELECTION})
-    relaxed = f"  components:\n    kube-controller-manager: {options}\n    kube-scheduler: {options}\n"
-    spec.write_text(spec.read_text().replace("  components:\n", relaxed))
     [controller] = source.load(["controller"], print)
     write_environment(root, controller)
     shutil.copy(source.get_program("kubectl", print), root / "venv/bin/kubectl")

@@ -12,25 +12,24 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.lab import kubectl
+from fairlead_testing.lab.cluster import LabCluster
 
-from .conftest import RunningLab
 
-
-def test_exec_gives_the_programs_output_and_its_exit_code(lab: RunningLab, pod: str) -> None:
+def test_exec_gives_the_programs_output_and_its_exit_code(lab: LabCluster, pod: str) -> None:
     assert lab.kubectl("exec", pod, "--", "sh", "-c", "echo inside; cat /etc/hostname").split() == ["inside", pod]
     assert lab.kubectl.try_run("exec", pod, "--", "sh", "-c", "exit 7").code == 7
 
 
-def test_exec_reads_standard_input(lab: RunningLab, pod: str) -> None:
+def test_exec_reads_standard_input(lab: LabCluster, pod: str) -> None:
     assert lab.kubectl("exec", "-i", pod, "--", "wc", "-c", stdin="twelve bytes").strip() == "12"
 
 
-def test_logs_show_what_the_program_wrote(lab: RunningLab, pod: str) -> None:
+def test_logs_show_what_the_program_wrote(lab: LabCluster, pod: str) -> None:
     lab.kubectl("exec", pod, "--", "sh", "-c", "echo seen-in-the-log > /proc/1/fd/1")
     assert "seen-in-the-log" in lab.kubectl("logs", pod)
 
 
-def test_cp_copies_a_file_in_and_out(lab: RunningLab, pod: str, tmp_path: Path) -> None:
+def test_cp_copies_a_file_in_and_out(lab: LabCluster, pod: str, tmp_path: Path) -> None:
     content = os.urandom(1 << 20)
     (tmp_path / "in").write_bytes(content)
     lab.kubectl("cp", str(tmp_path / "in"), f"{pod}:/srv/file")
@@ -39,7 +38,7 @@ def test_cp_copies_a_file_in_and_out(lab: RunningLab, pod: str, tmp_path: Path) 
 
 
 @contextmanager
-def forward_port(lab: RunningLab, pod: str) -> Iterator[str]:
+def forward_port(lab: LabCluster, pod: str) -> Iterator[str]:
     """Run `kubectl port-forward` to port 80 of a pod, and yield the local address."""
     command = [str(kubectl.require_kubectl(lab.lab)), "port-forward", f"pod/{pod}", ":80"]
     env = {**os.environ, "KUBECONFIG": str(lab.lab.kubeconfig)}
@@ -51,7 +50,7 @@ def forward_port(lab: RunningLab, pod: str) -> Iterator[str]:
             process.terminate()
 
 
-def test_port_forward_leads_to_the_pod(lab: RunningLab, pod: str) -> None:
+def test_port_forward_leads_to_the_pod(lab: LabCluster, pod: str) -> None:
     with (
         forward_port(lab, pod) as address,
         urllib.request.urlopen(f"http://{address}/", timeout=20) as response,
@@ -60,5 +59,5 @@ def test_port_forward_leads_to_the_pod(lab: RunningLab, pod: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["pods", "deployments.apps", "nodes"])
-def test_kubeconfig_has_admin_permissions(lab: RunningLab, path: str) -> None:
+def test_kubeconfig_has_admin_permissions(lab: LabCluster, path: str) -> None:
     assert lab.kubectl("auth", "can-i", "delete", path, "--all-namespaces").strip() == "yes"

@@ -5,15 +5,15 @@ import json
 import pytest
 import yaml
 
-from fairlead_testing.lab.workloads import KubectlUser, apply_spec, build_object, build_pod, build_pvc, eventually
+from fairlead_testing.lab.workloads import build_object, build_pod, build_pvc, eventually
 
 
 @pytest.fixture
 def user(lab, request):
-    kubectl_user = KubectlUser(lab.lab, request.node.name.replace("_", "-")[:50].strip("-"))
+    kubectl_user = lab.kubectl.in_namespace(request.node.name.replace("_", "-")[:50].strip("-"))
     kubectl_user("create", "namespace", kubectl_user.namespace)
     yield kubectl_user
-    apply_spec(lab.lab)
+    lab.apply()
     kubectl_user("delete", "namespace", kubectl_user.namespace, "--timeout=120s")
 
 
@@ -21,7 +21,7 @@ def user(lab, request):
 def apply(lab, user, tmp_path):
     def apply_documents(*documents):
         (tmp_path / "own.yaml").write_text(f"# own\n{yaml.safe_dump_all(documents)}")
-        apply_spec(lab.lab, manifests=[{"path": str(tmp_path / "own.yaml"), "namespace": user.namespace}])
+        lab.apply(manifests=[{"path": str(tmp_path / "own.yaml"), "namespace": user.namespace}])
 
     return apply_documents
 

@@ -5,23 +5,20 @@ from __future__ import annotations
 import re
 import shlex
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.shipped_files import SPEC
 from fairlead_testing.doc_pages import ROOT, parse_tokens
-
-from .conftest import RunningLab
+from fairlead_testing.lab.cluster import ContainerRun, LabCluster
+from fairlead_testing.lab.workloads import eventually
 
 GUIDE = ROOT / "docs/guides/node-pools.md"
 NODE = "lab-3"
-TIMEOUT_SECONDS = 300.0
 PLAN_HAS_CHANGES = 2
 TAINT = {"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}
 
@@ -30,7 +27,7 @@ TAINT = {"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}
 class Reader:
     """A user who runs the guide's commands in `directory`."""
 
-    lab: RunningLab
+    lab: LabCluster
     directory: Path
 
     def run(self, command: str) -> str:
@@ -38,8 +35,8 @@ class Reader:
         words = (str(self.directory / word) if word.endswith(".yaml") else word for word in shlex.split(command))
         program, *args = words
         if program == "kubectl":
-            return self.lab.kubectl(*args, timeout=TIMEOUT_SECONDS)
-        result = self.lab.fairlead(*args, timeout=TIMEOUT_SECONDS)
+            return self.lab.kubectl(*args)
+        result = self.lab.fairlead(*args)
         expected_code = PLAN_HAS_CHANGES if args[0] == "plan" else 0
         assert result.code == expected_code, result.output + result.errors
         return result.output + result.errors
@@ -78,47 +75,33 @@ def list_code_blocks(heading: str) -> Iterator[tuple[str, str]]:
             yield token.info, token.content
 
 
-def list_starts(lab: RunningLab) -> dict[tuple[str, str], tuple[str, str]]:
-    """Return the container ID and start time of each running component, by node and component."""
-    return {
-        (node, component): (container["Id"], container["State"]["StartedAt"])
-        for node in lab.lab.nodes
-        for container in lab.containers(node)
-        if (component := container["Config"]["Labels"].get("fairlead.component")) and container["State"]["Running"]
-    }
-
-
-def list_restarted(lab: RunningLab, before: dict[tuple[str, str], tuple[str, str]]) -> set[tuple[str, str]]:
-    after = list_starts(lab)
+def list_restarted(lab: LabCluster, before: dict[tuple[str, str], ContainerRun]) -> set[tuple[str, str]]:
+    after = lab.all_runs()
     return {key for key in before | after if before.get(key) != after.get(key)}
 
 
-def get_node(lab: RunningLab) -> dict[str, Any]:
+def get_node(lab: LabCluster) -> dict[str, Any]:
     """Return the pool's Node, or an empty mapping while it does not exist."""
     return next((node for node in lab.get("nodes")["items"] if node["metadata"]["name"] == NODE), {})
 
 
-def wait_for(condition: Callable[[], bool], description: str) -> None:
-    wait_until(condition, description=description, timeout=180, advice=lambda: "")
-
-
 @pytest.fixture(scope="module")
-def reader(lab: RunningLab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
+def reader(lab: LabCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
     """A reader with a copy of the lab's spec. The lab's own spec and labels are restored afterward."""
     directory = tmp_path_factory.mktemp("pools")
     shutil.copytree(SPEC.parent / "zones", directory / "zones")
-    shutil.copy(prepare_spec(lab.lab), directory / "cluster.yaml")
+    shutil.copy(lab.spec_file, directory / "cluster.yaml")
     user = Reader(lab, directory)
     yield user
     user.run("kubectl delete pod gpu-job --ignore-not-found --timeout=60s")
-    shutil.copy(prepare_spec(lab.lab), directory / "cluster.yaml")
+    shutil.copy(lab.spec_file, directory / "cluster.yaml")
     user.run("fairlead apply -f cluster.yaml")
     user.run(f"fairlead node label {NODE} gpu-")
     user.run("fairlead node label lab-2 zone=b")
 
 
 def test_adding_a_tainted_pool_restarts_only_its_own_kubelet(reader: Reader) -> None:
-    before = list_starts(reader.lab)
+    before = reader.lab.all_runs()
     reader.follow("Add a pool")
     assert list_restarted(reader.lab, before) == {(NODE, "kubelet")}
     assert reader.lab.get("node", "lab-2")["status"]["capacity"]["pods"] == "110"
@@ -126,7 +109,7 @@ def test_adding_a_tainted_pool_restarts_only_its_own_kubelet(reader: Reader) -> 
 
 
 def test_preview_and_new_zone_restart_nothing(reader: Reader) -> None:
-    before = list_starts(reader.lab)
+    before = reader.lab.all_runs()
     reader.follow("Move a node to another pool")
     reader.follow("Set the zone of a node")
     assert list_restarted(reader.lab, before) == set()
@@ -135,7 +118,7 @@ def test_preview_and_new_zone_restart_nothing(reader: Reader) -> None:
 def test_changed_labels_and_taints_restart_nothing_and_keep_other_keys(reader: Reader) -> None:
     reader.run(f"kubectl label node {NODE} owner=other")
     reader.run(f"kubectl taint node {NODE} other:PreferNoSchedule")
-    before = list_starts(reader.lab)
+    before = reader.lab.all_runs()
     reader.change_spec("example.com/accelerator", "example.com/model")
     reader.change_spec("key: dedicated", "key: reserved")
     node = get_node(reader.lab)
@@ -150,14 +133,14 @@ def test_deleted_node_registers_with_its_taint_and_its_pod_network_recovers(read
     lab = reader.lab
     reader.run("kubectl delete pod gpu-job --timeout=60s")
     reader.run(f"kubectl delete node {NODE}")
-    wait_for(lambda: bool(get_node(lab)), "the Node is registered again")
+    eventually(lambda: bool(get_node(lab)), "the Node is registered again")
     assert TAINT in get_node(lab)["spec"]["taints"]
-    wait_for(lambda: "fairlead.dev/pool" in get_node(lab)["metadata"]["labels"], "the Node has its labels")
-    wait_for(lambda: lab.fairlead("status").ok, "the cluster is ready")
+    eventually(lambda: "fairlead.dev/pool" in get_node(lab)["metadata"]["labels"], "the Node has its labels")
+    eventually(lambda: lab.fairlead("status").ok, "the cluster is ready")
     reader.follow("Run a pod in the pool")
     address = lab.get("pod", "gpu-job")["status"]["podIP"]
-    connect = f"timeout 2 bash -c '</dev/tcp/{address}/80' && echo connected; true"
-    wait_for(lambda: "connected" in lab.on_server(connect, node="lab-2"), "another node reaches the pod")
+    connect = f"timeout 2 bash -c '</dev/tcp/{address}/80' && echo connected || true"
+    eventually(lambda: "connected" in lab.shell("lab-2", connect), "another node reaches the pod")
 
 
 def test_node_that_returns_to_the_default_pool_loses_the_settings(reader: Reader) -> None:
@@ -166,4 +149,4 @@ def test_node_that_returns_to_the_default_pool_loses_the_settings(reader: Reader
     assert TAINT not in node["spec"].get("taints", ())
     assert "fairlead.dev/pool" not in node["metadata"]["labels"]
     assert node["metadata"]["labels"]["topology.kubernetes.io/zone"] == "c"
-    wait_for(lambda: get_node(reader.lab)["status"]["capacity"]["pods"] == "110", "the Node has the default maxPods")
+    eventually(lambda: get_node(reader.lab)["status"]["capacity"]["pods"] == "110", "the Node has the default maxPods")

@@ -16,7 +16,8 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import PodRuntime
 from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_controller.plan.desired.components.kubelet_shutdown import LOGIND_CONFIG_PATH
-from fairlead_testing.lab.fault_lab import COMPONENTS, get_container_ids
+from fairlead_testing.lab.cluster import COMPONENTS, get_container_ids
+from fairlead_testing.lab.controller_process import start_controller, stop_controller
 from fairlead_testing.lab.released_lab import (
     BUILD_TIMEOUT_SECONDS,
     MixedLab,
@@ -24,7 +25,7 @@ from fairlead_testing.lab.released_lab import (
     run_released_fleet,
     run_released_lab,
 )
-from fairlead_testing.lab.workloads import KubectlUser, apply_spec, build_pod, get_addon_states
+from fairlead_testing.lab.workloads import build_pod
 
 NAME = "older"
 
@@ -49,31 +50,31 @@ def test_no_container_is_replaced_while_one_side_is_newer(lab: MixedLab) -> None
     lab.run_agent(lab.newer_agent)
     assert (get_container_ids(lab.wait_for_health()), lab.created_since(since)) == (containers, [])
     containers, since = lab.recreate_cluster(), lab.server_time()
-    lab.fairlead("kubeconfig", NAME, "--out", str(lab.lab.kubeconfig))
-    user = KubectlUser(lab.lab, "default")
+    lab.refresh_kubeconfig()
+    user = lab.kubectl
     user.apply_objects(build_pod("stays"))
     pod_container_id = user.read("pod/stays", ".status.containerStatuses[0].containerID")
-    lab.stop_controller()
-    lab.start_controller()  # the current code, on the same database
+    stop_controller(lab.lab)
+    start_controller(lab.lab)  # the current code, on the same database
     assert get_container_ids(lab.wait_for_health()) == containers
     lab.run_agent(lab.older_agent)
     assert (get_container_ids(lab.wait_for_health()), lab.created_since(since)) == (containers, [])
 
     lab.run_agent(lab.newer_agent)
     load_images(lab, "coredns", "cri-dockerd")
-    apply_spec(lab.lab)  # the current edition replaces components, and no pod
-    assert lab.script_succeeds(f"docker ps -q --no-trunc | grep {pod_container_id.removeprefix('docker://')}")
-    assert (get_addon_states(lab.lab), user("get", "pods,storageclasses", "-A", "-o=name")) == ({}, "pod/stays")
+    lab.apply()  # the current edition replaces components, and no pod
+    assert lab.try_shell(lab.node, f"docker ps -q --no-trunc | grep {pod_container_id.removeprefix('docker://')}").ok
+    assert (lab.get_addon_states(), user("get", "pods,storageclasses", "-A", "-o=name")) == ({}, "pod/stays")
 
     # The default policy of this older agent does not allow it to delete a file that the current kubelet creates.
     policy = {"docker": "full", "paths": {LOGIND_CONFIG_PATH: "remove"}}
-    lab.on_server(f"echo '{json.dumps(policy)}' > /var/lib/fairlead/policy.json")
+    lab.shell(lab.node, f"echo '{json.dumps(policy)}' > /var/lib/fairlead/policy.json")
 
     # A cluster that the current controller creates gets the default add-ons once its agents support them.
     lab.run_agent(lab.older_agent)
     containers, since = lab.recreate_cluster(), lab.server_time()
     load_images(lab, "network-policies")
-    lab.components = COMPONENTS
+    lab.expected_components = COMPONENTS
     lab.run_agent(lab.newer_agent)
     assert get_container_ids(lab.wait_for_health()).items() > containers.items()
     assert lab.created_since(since) == ["network-policies"]
@@ -98,19 +99,21 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 
 @pytest.mark.parametrize("lab", ["19ac166"], indirect=True)
 def test_an_upgrade_keeps_containers_and_the_objects_of_manifests(lab: MixedLab, tmp_path: Path) -> None:
-    lab.components, user, file = COMPONENTS, KubectlUser(lab.lab, "app"), tmp_path / "own.yaml"
+    lab.expected_components = COMPONENTS
+    user = lab.kubectl.in_namespace("app")
+    file = tmp_path / "own.yaml"
     overrides = {"manifests": [str(file)], "tenants": {"shop": {"admins": ["alice"]}}}
 
     def list_uids() -> str:
         return user("get", "secrets,jobs,pods,persistentvolumeclaims", "-o=jsonpath={.items[*].metadata.uid}")
 
     file.write_text(f"# own{MANIFESTS}")
-    apply_spec(lab.lab, **overrides)
+    lab.apply(**overrides)
     user("wait", "--for=condition=Complete", "--timeout=120s", "job/migrate")
     containers, uids, since = get_container_ids(lab.wait_for_health()), list_uids(), lab.server_time()
 
-    lab.stop_controller()
-    lab.start_controller()
+    stop_controller(lab.lab)
+    start_controller(lab.lab)
     lab.wait_for_health()
     lab.run_agent(lab.newer_agent)
     assert (get_container_ids(lab.wait_for_health()), lab.created_since(since), list_uids()) == (containers, [], uids)
@@ -118,7 +121,7 @@ def test_an_upgrade_keeps_containers_and_the_objects_of_manifests(lab: MixedLab,
     # The older release would have deleted this claim, because its prune annotation is not exactly "false".
     file.write_text("# own" + MANIFESTS.rpartition("---")[0].replace(", password: b", ""))
     load_images(lab, "coredns", "cri-dockerd", "network-policies", "traefik", "gateway-api")
-    apply_spec(lab.lab, **overrides)
+    lab.apply(**overrides)
     replaced = {name for name, _ in get_container_ids(lab.wait_for_health()).items() - containers.items()}
     announced = {name for name in COMPONENTS if list_edition_changes(name, Edition.LIGHT_ADDONS)}
     assert {"cri-dockerd", "network-policies"} <= replaced <= announced
@@ -135,8 +138,8 @@ def test_upgrades_and_an_agent_rollback_replace_no_container(commit: str, versio
         containers, since = get_container_ids(lab.wait_for_health()), lab.server_time()
         lab.run_agent(lab.newer_agent)
         assert get_container_ids(lab.wait_for_health()) == containers
-        lab.stop_controller()
-        lab.start_controller()
+        stop_controller(lab.lab)
+        start_controller(lab.lab)
         assert get_container_ids(lab.wait_for_health()) == containers
         lab.run_agent(lab.older_agent)
         assert (get_container_ids(lab.wait_for_health()), lab.created_since(since)) == (containers, [])

@@ -8,12 +8,9 @@ import json
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import pytest
 
-from fairlead_cli.bringup.processes import CommandResult
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.option_schemas import generate_release_schemas
 from fairlead_cli.lab.host import docker
@@ -21,49 +18,37 @@ from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.validation.component_options import OptionSchema
 from fairlead_controller.spec.option_schemas import load_option_schemas
+from fairlead_testing.lab.cluster import LabCluster, get_container_ids
+from fairlead_testing.lab.fleet_images import push_images
+from fairlead_testing.lab.labs import run_lab
 from fairlead_testing.lab.pod_runtime import DOCKER_LABEL, DOCKER_POOLS
-from fairlead_testing.lab.workloads import write_spec
-
-from .conftest import RunningLab, lab_command, push_images
+from fairlead_testing.lab.workloads import eventually
 
 # These tests compile all releases.
 
 OLD, NEW = "v1.37.2", "v1.37.3"
-APPLY_TIMEOUT_SECONDS, WAIT_TIMEOUT_SECONDS = 600.0, 120.0
 NEW_KUBELET_IMAGE = f"fairlead/kubelet:{NEW}"
 NEW_IMAGES = sorted(set(catalog.get_release(NEW).images.values()) - set(catalog.get_release(OLD).images.values()))
 
 
 @pytest.fixture(scope="module")
-def fleet() -> Iterator[RunningLab]:
+def fleet() -> Iterator[LabCluster]:
     """A lab with one control plane node and three workers at the older release. Only the last worker uses Docker."""
-    running_lab = RunningLab(Lab("patches", 4))
-    result = lab_command("up", "--name", "patches", "--servers", "4", "--kubernetes", OLD, "--runtime", "containerd")
-    assert result.returncode == 0, result.stdout + result.stderr
-    assert running_lab.fairlead("node", "label", running_lab.lab.nodes[-1], DOCKER_LABEL).ok
-    converted = apply_release(running_lab, OLD)
-    assert converted.ok, converted.errors
-    yield running_lab
-    lab_command("down", "--name", "patches")
+    with run_lab(Lab("patches", 4, kubernetes=OLD), "--runtime=containerd") as cluster:
+        cluster.run("node", "label", cluster.nodes[-1], DOCKER_LABEL)
+        cluster.spec_fields = {"pools": DOCKER_POOLS}
+        cluster.apply()
+        yield cluster
     docker.try_run("rmi", *NEW_IMAGES)
 
 
-def apply_release(lab: RunningLab, release: str) -> CommandResult:
-    """Run `fairlead apply` on the lab's spec with the given Kubernetes release."""
-    return lab.fairlead("apply", "-f", str(write_release_spec(lab, release)), timeout=APPLY_TIMEOUT_SECONDS)
-
-
-def write_release_spec(lab: RunningLab, release: str) -> Path:
-    return write_spec(lab.lab, kubernetes=release, pools=DOCKER_POOLS)
-
-
-def get_kubelet_versions(lab: RunningLab) -> dict[str, str]:
+def get_kubelet_versions(lab: LabCluster) -> dict[str, str]:
     """Return the kubelet version that Kubernetes reports for each node."""
     nodes = lab.get("nodes")["items"]
     return {node["metadata"]["name"]: node["status"]["nodeInfo"]["kubeletVersion"] for node in nodes}
 
 
-def get_pod_start_times(lab: RunningLab) -> dict[str, str]:
+def get_pod_start_times(lab: LabCluster) -> dict[str, str]:
     """Return the start time of every running pod container on all nodes, by container ID."""
     pods = lab.get("pods", "--all-namespaces")["items"]
     statuses = (status for pod in pods for status in pod["status"].get("containerStatuses", ()))
@@ -76,7 +61,7 @@ def get_pod_start_times(lab: RunningLab) -> dict[str, str]:
 class LoadClient:
     """Continuously creates and lists ConfigMaps without retries, and requests a pod's page from a node."""
 
-    lab: RunningLab
+    lab: LabCluster
     address: str
     written: list[str] = field(default_factory=list)
     failed: int = 0
@@ -117,15 +102,15 @@ class LoadClient:
 
 
 @pytest.fixture
-def address(fleet: RunningLab) -> Iterator[str]:
+def address(fleet: LabCluster) -> Iterator[str]:
     """The IP address of an nginx pod on a containerd worker. The other workers also get a pod."""
-    workers = fleet.lab.nodes[1:]
+    workers = fleet.nodes[1:]
     for worker in workers:
         override = json.dumps({"spec": {"nodeName": worker}})
         fleet.kubectl("run", worker, "--image=nginx", f"--overrides={override}")
-    fleet.kubectl("wait", "--for=condition=Ready", "pod", *workers, "--timeout=90s", timeout=100)
+    fleet.kubectl("wait", "--for=condition=Ready", "pod", *workers, "--timeout=90s")
     yield str(fleet.get("pod", workers[0])["status"]["podIP"])
-    fleet.kubectl("delete", "pod", *workers, "--timeout=60s", timeout=70)
+    fleet.kubectl("delete", "pod", *workers, "--timeout=60s")
 
 
 @pytest.mark.parametrize("release", catalog.RELEASES)
@@ -137,73 +122,62 @@ def test_shipped_option_schemas_match_the_binaries(release: str) -> None:
     } == shipped
 
 
-def test_upgrade_without_images_replaces_nothing(fleet: RunningLab) -> None:
+def test_upgrade_without_images_replaces_nothing(fleet: LabCluster) -> None:
     """This test must run before the newer images are pushed."""
-    before = {node: fleet.components(node) for node in fleet.lab.nodes}, get_component_ids(fleet)
-    refused = apply_release(fleet, NEW)
+    before = {node: fleet.components(node) for node in fleet.nodes}, get_component_ids(fleet)
+    refused = fleet.try_apply(kubernetes=NEW)
     assert refused.code == 1
     assert "cannot pull image" in refused.errors
     assert any(image in refused.errors for image in NEW_IMAGES), refused.errors
-    assert (({node: fleet.components(node) for node in fleet.lab.nodes}), get_component_ids(fleet)) == before
-    assert apply_release(fleet, OLD).ok
+    assert (({node: fleet.components(node) for node in fleet.nodes}), get_component_ids(fleet)) == before
+    fleet.apply(kubernetes=OLD)
 
 
-def test_upgrade_and_downgrade_lose_no_writes_or_requests(fleet: RunningLab, address: str) -> None:
+def test_upgrade_and_downgrade_lose_no_writes_or_requests(fleet: LabCluster, address: str) -> None:
     push_images(fleet, {f"{image.partition(':')[0].rpartition('/')[2]}@{NEW}": image for image in NEW_IMAGES})
-    planned = fleet.fairlead("plan", "-f", str(write_release_spec(fleet, NEW)), "-o", "json")
+    planned = fleet.fairlead("plan", "-f", str(fleet.write_spec(kubernetes=NEW)), "-o", "json")
     missing = json.loads(planned.output)["missing_images"]["images"]
-    assert {image["node"] for image in missing if NEW in image["reference"]} == set(fleet.lab.nodes)
+    assert {image["node"] for image in missing if NEW in image["reference"]} == set(fleet.nodes)
     for release in (NEW, OLD):
         before = get_pod_start_times(fleet)
         with LoadClient(fleet, address) as client:
-            result = apply_release(fleet, release)
+            result = fleet.try_apply(kubernetes=release)
         assert result.ok, result.errors
-        assert get_kubelet_versions(fleet) == dict.fromkeys(fleet.lab.nodes, release)
+        assert get_kubelet_versions(fleet) == dict.fromkeys(fleet.nodes, release)
         assert json.loads(fleet.kubectl("version", "-o", "json"))["serverVersion"]["gitVersion"] == release
         assert get_pod_start_times(fleet) == before, "pod containers must not restart"
         assert (client.served > 0, client.unserved) == (True, 0)
         config_maps = set(fleet.kubectl("get", "configmaps", "-o", "name").split())
         assert {f"configmap/{name}" for name in client.written} <= config_maps
         print(f"{release}: {len(client.written)} written, {client.failed} calls failed, {client.served} pages")
-        fleet.kubectl("delete", "configmap", *client.written, timeout=60)
+        fleet.kubectl("delete", "configmap", *client.written)
 
 
-def test_broken_kubelet_stops_the_rollout_and_is_rolled_back(fleet: RunningLab) -> None:
+def test_broken_kubelet_stops_the_rollout_and_is_rolled_back(fleet: LabCluster) -> None:
     """On the first worker, the new kubelet tag points to an image without a kubelet."""
-    _, worker, next_in_pool, _ = fleet.lab.nodes  # The Docker worker has its own pool, so it is in the first wave.
-    plan = json.loads(fleet.fairlead("plan", "-f", str(write_release_spec(fleet, NEW)), "-o", "json").output)
+    _, worker, next_in_pool, _ = fleet.nodes  # The Docker worker has its own pool, so it is in the first wave.
+    plan = json.loads(fleet.fairlead("plan", "-f", str(fleet.write_spec(kubernetes=NEW)), "-o", "json").output)
     new_images = (change["new_image"] for change in plan["image_changes"])
     [kubelet] = (image for image in new_images if image.startswith(NEW_KUBELET_IMAGE))
-    fleet.on_server(f"docker tag {kubelet} kept:1; docker tag fairlead/cri-dockerd:0.4.0-2 {kubelet}", node=worker)
+    fleet.shell(worker, f"docker tag {kubelet} kept:1; docker tag fairlead/cri-dockerd:0.4.0-2 {kubelet}")
     before = get_component_ids(fleet)
     try:
-        failed = apply_release(fleet, NEW)
+        failed = fleet.try_apply(kubernetes=NEW)
         assert failed.code == 1
         assert f"kubelet on {worker}" in failed.errors
-        wait_until(
+        eventually(
             lambda: get_kubelet_versions(fleet)[worker] == OLD and "kubelet" in fleet.components(worker),
-            description="the kubelet is rolled back",
-            timeout=WAIT_TIMEOUT_SECONDS,
-            advice=lambda: fleet.on_server("docker ps -a", node=worker),
+            "the kubelet is rolled back",
         )
         after = get_component_ids(fleet)
         assert after[worker]["kubelet"] == before[worker]["kubelet"]
         assert after[next_in_pool] == before[next_in_pool], "the rollout must stop before the next node"
     finally:
-        fleet.on_server(f"docker tag kept:1 {kubelet} && docker rmi kept:1", node=worker)
-    assert apply_release(fleet, NEW).ok
+        fleet.shell(worker, f"docker tag kept:1 {kubelet} && docker rmi kept:1")
+    fleet.apply(kubernetes=NEW)
     assert set(get_kubelet_versions(fleet).values()) == {NEW}
 
 
-def get_component_ids(lab: RunningLab) -> dict[str, dict[str, str]]:
+def get_component_ids(lab: LabCluster) -> dict[str, dict[str, str]]:
     """Return the container ID of each component, by node and component name."""
-    containers_by_node = {node: lab.containers(node) for node in lab.lab.nodes}
-    label = "fairlead.component"
-    return {
-        node: {
-            container["Config"]["Labels"][label]: container["Id"]
-            for container in containers
-            if label in container["Config"]["Labels"]
-        }
-        for node, containers in containers_by_node.items()
-    }
+    return {node: get_container_ids(lab.runs(node)) for node in lab.nodes}

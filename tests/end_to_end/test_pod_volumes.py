@@ -15,17 +15,14 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.bringup.processes import CommandResult
-from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import catalog
-from fairlead_testing.lab.fault_lab import WAIT_TIMEOUT_SECONDS, FaultLab, run_lab_command
-from fairlead_testing.lab.pod_runtime import RUNTIME
-from fairlead_testing.lab.workloads import extend_spec
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.controller_process import start_controller, stop_controller
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.workloads import eventually
 
-UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS = 2400.0, 200.0
 NAME = "folders"
 DIRECTORY_SCRIPT = "cat /data/server; echo pod > /data/pod"
 FILE_SCRIPT = "cat /data; echo pod > /data"
@@ -157,35 +154,27 @@ VOLUMES = (
 )
 
 
-class VolumeLab(FaultLab):
-    """A single-node lab that can create volumes."""
+def build_volume_objects(node: str, volume: VolumeCase) -> list[dict[str, Any]]:
+    """Build the PersistentVolume and PVC of a `local` volume. Other volumes need no objects."""
+    if not volume.local:
+        return []
+    size, common = {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+    node_match = [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]
+    volume_spec = {
+        "capacity": size,
+        "local": {"path": volume.local},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": node_match}]}},
+        "persistentVolumeReclaimPolicy": "Retain",
+    }
+    claim_spec = {"resources": {"requests": size}, "volumeName": volume.name}
+    return [
+        {"apiVersion": "v1", "kind": kind, "metadata": {"name": volume.name}, "spec": {**common, **spec}}
+        for kind, spec in (("PersistentVolume", volume_spec), ("PersistentVolumeClaim", claim_spec))
+    ]
 
-    def build_volume_objects(self, volume: VolumeCase) -> list[dict[str, Any]]:
-        """Build the PersistentVolume and PVC of a `local` volume. Other volumes need no objects."""
-        if not volume.local:
-            return []
-        size, common = {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
-        node_match = [{"key": "kubernetes.io/hostname", "operator": "In", "values": [self.node]}]
-        volume_spec = {
-            "capacity": size,
-            "local": {"path": volume.local},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": node_match}]}},
-            "persistentVolumeReclaimPolicy": "Retain",
-        }
-        claim_spec = {"resources": {"requests": size}, "volumeName": volume.name}
-        return [
-            {"apiVersion": "v1", "kind": kind, "metadata": {"name": volume.name}, "spec": {**common, **spec}}
-            for kind, spec in (("PersistentVolume", volume_spec), ("PersistentVolumeClaim", claim_spec))
-        ]
 
-    def create(self, *objects: Mapping[str, Any]) -> None:
-        self.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
-
-    def try_fairlead(self, *args: str) -> CommandResult:
-        """Run a `fairlead` command with the lab's spec and return its result, even if it fails."""
-        return product_cli.try_fairlead(
-            self.lab, *args, "-f", str(self.lab.directory / "spec/cluster.yaml"), timeout=300
-        )
+def create_objects(lab: LabCluster, *objects: Mapping[str, Any]) -> None:
+    lab.kubectl("create", "-f", "-", stdin="".join(map(json.dumps, objects)))
 
 
 def build_volume_pod(volume: VolumeCase, image: str = "nginx", exits: bool = True) -> dict[str, Any]:
@@ -209,47 +198,47 @@ def build_volume_pod(volume: VolumeCase, image: str = "nginx", exits: bool = Tru
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[VolumeLab]:
-    """The running lab, removed after the last test."""
-    result = run_lab_command("up", "--name", NAME, "--servers", "1", "--addons", "basic", timeout=UP_TIMEOUT_SECONDS)
-    try:
-        assert result.returncode == 0, result.stdout + result.stderr
-        yield VolumeLab(Lab(NAME, 1))
-    finally:
-        run_lab_command("down", "--name", NAME, timeout=DOWN_TIMEOUT_SECONDS)
+def lab() -> Iterator[LabCluster]:
+    with run_lab(Lab(NAME, 1), "--addons=basic") as cluster:
+        yield cluster
 
 
 @pytest.fixture(scope="module")
-def pods(lab: VolumeLab) -> Iterator[None]:
+def pods(lab: LabCluster) -> Iterator[None]:
     """Create one pod for each volume, all at once."""
     for volume in VOLUMES:
-        lab.on_server(volume.setup)
-    lab.create(
-        *(manifest for volume in VOLUMES for manifest in (*lab.build_volume_objects(volume), build_volume_pod(volume)))
+        lab.shell(lab.node, volume.setup)
+    create_objects(
+        lab,
+        *(
+            manifest
+            for volume in VOLUMES
+            for manifest in (*build_volume_objects(lab.node, volume), build_volume_pod(volume))
+        ),
     )
     yield
-    lab.kubectl("delete", "pods", "--all", "--timeout=60s", timeout=70)
+    lab.kubectl("delete", "pods", "--all", "--timeout=60s")
 
 
 @pytest.mark.usefixtures("pods")
 @pytest.mark.parametrize("volume", VOLUMES, ids=lambda volume: volume.name)
-def test_pod_reads_and_writes_files_on_the_host(lab: VolumeLab, volume: VolumeCase) -> None:
+def test_pod_reads_and_writes_files_on_the_host(lab: LabCluster, volume: VolumeCase) -> None:
     succeeded = "--for=jsonpath={.status.phase}=Succeeded"
-    result = lab.kubectl.try_run("wait", succeeded, f"pod/{volume.name}", "--timeout=60s", timeout=70)
+    result = lab.kubectl.try_run("wait", succeeded, f"pod/{volume.name}", "--timeout=60s")
     assert result.ok, lab.kubectl("describe", "pod", volume.name)
     assert lab.kubectl("logs", volume.name).strip() == volume.expected_output
     if volume.written_file:
-        assert lab.on_server(f"cat {volume.written_file}") == "pod\n"
+        assert lab.shell(lab.node, f"cat {volume.written_file}") == "pod\n"
 
 
-def test_missing_mount_binary_is_reported_with_a_remedy(lab: VolumeLab) -> None:
+def test_missing_mount_binary_is_reported_with_a_remedy(lab: LabCluster) -> None:
     def list_remedies() -> list[str]:
-        [check] = json.loads(product_cli.try_fairlead(lab.lab, "node", "check", "-o", "json").output)
+        [check] = json.loads(lab.fairlead("node", "check", "-o", "json").output)
         return [finding["cure"] for finding in check["findings"] if finding["check"] == "mount"]
 
-    lab.on_server("dpkg --remove --force-all mount")
+    lab.shell(lab.node, "dpkg --remove --force-all mount")
     remedies = list_remedies()
-    lab.on_server("apt-get update && apt-get install --yes mount", timeout=120)
+    lab.shell(lab.node, "apt-get update && apt-get install --yes mount")
     assert ["package mount " in remedy for remedy in remedies] == [True]
     assert list_remedies() == []
 
@@ -264,43 +253,41 @@ with sqlite3.connect("/data/ledger.db") as book:
 """
 
 
-def test_database_keeps_every_row_across_kubelet_changes_and_reboot(lab: VolumeLab) -> None:
+def test_database_keeps_every_row_across_kubelet_changes_and_reboot(lab: LabCluster) -> None:
     """The pod uses the agent's image, which is on every node and has Python with SQLite."""
     database = build_volume_pod(
-        LEDGER, lab.on_server("docker inspect --format '{{.Config.Image}}' fairlead-agent").strip(), False
+        LEDGER, lab.shell(lab.node, "docker inspect --format '{{.Config.Image}}' fairlead-agent").strip(), False
     )
-    lab.on_server(LEDGER.setup)
-    lab.create(*lab.build_volume_objects(LEDGER), database)
+    lab.shell(lab.node, LEDGER.setup)
+    create_objects(lab, *build_volume_objects(lab.node, LEDGER), database)
 
     def insert_and_list_rows(word: str) -> str:
         """Insert a row, and return all rows of the database."""
         write = ("exec", LEDGER.name, "--", "python3", "-c", INSERT_SCRIPT, word)
-        return lab.until(lambda: lab.kubectl.try_run(*write).output.strip(), f"the database accepts the row {word}")
+        return eventually(lambda: lab.kubectl.try_run(*write).output.strip(), f"the database accepts the row {word}")
 
     assert insert_and_list_rows("first") == "first"
     before = lab.wait_for_health()
-    changed = lab.apply(extend_spec(lab.spec, "components: {kubelet: {config: {registryBurst: 11}}}"))
-    assert changed.ok, changed.errors
+    lab.apply(components={"kubelet": {"config": {"registryBurst": 11}}})
     assert lab.runs()["kubelet"].id != before["kubelet"].id
     assert insert_and_list_rows("setting") == "first setting"
-    lab.on_server("docker rm -f fairlead-kubelet")
+    lab.shell(lab.node, "docker rm -f fairlead-kubelet")
     lab.wait_for_health()
     assert insert_and_list_rows("removed") == "first setting removed"
     newest = lab.newest_event()
-    docker.run("restart", "--time", "30", lab.node, timeout=WAIT_TIMEOUT_SECONDS)
+    lab.boot()
     lab.wait_for_event("node-connected", newest)
     lab.wait_for_health()
     assert insert_and_list_rows("boot") == "first setting removed boot"
-    lab.kubectl("delete", "pod", LEDGER.name, "--timeout=60s", timeout=70)
-    lab.create(database)
+    lab.kubectl("delete", "pod", LEDGER.name, "--timeout=60s")
+    create_objects(lab, database)
     assert insert_and_list_rows("again") == "first setting removed boot again"
 
 
 OLD = VolumeCase("old", host={"path": "/srv"}, mount={"subPath": "old"})
 
 
-@pytest.mark.skipif(RUNTIME != "docker", reason="version 0.1.0 runs pods only in Docker")
-def test_upgrade_from_the_first_release_loses_no_file(lab: VolumeLab) -> None:
+def test_upgrade_from_the_first_release_loses_no_file(lab: LabCluster) -> None:
     """The first release's kubelet keeps pod directories in its container.
 
     Preflight reports them, and the suggested command saves them.
@@ -308,38 +295,37 @@ def test_upgrade_from_the_first_release_loses_no_file(lab: VolumeLab) -> None:
     current = catalog.get_release(catalog.DEFAULT_VERSION)
     first = catalog.get_release(catalog.DEFAULT_VERSION, Edition.FIRST)
     for name in (catalog.CRI_DOCKERD, catalog.NETWORK_POLICIES):  # the lab has only their current tags
-        lab.on_server(f"docker tag {current.get_image(name)} {first.get_image(name)}")
-    lab.stop_controller()
+        lab.shell(lab.node, f"docker tag {current.get_image(name)} {first.get_image(name)}")
+    stop_controller(lab.lab)
     with closing(sqlite3.connect(lab.lab.controller_data / "fairlead.db")) as database, database:
         database.execute("UPDATE revision SET edition = ?", (Edition.FIRST,))
-    lab.start_controller()
+    start_controller(lab.lab)
     entrypoint = "docker inspect --format '{{.Path}}' fairlead-kubelet"
-    lab.until(
-        lambda: lab.script_succeeds(f"{entrypoint} | grep kubelet | grep -v nsenter"),
+    eventually(
+        lambda: lab.try_shell(lab.node, f"{entrypoint} | grep kubelet | grep -v nsenter").ok,
         "the kubelet of the first edition is running",
     )
     lab.wait_for_health()
-    lab.create(build_volume_pod(OLD, exits=False))
-    lab.kubectl("wait", "--for=condition=Ready", "pod/old", "--timeout=60s", timeout=70)
+    create_objects(lab, build_volume_pod(OLD, exits=False))
+    lab.kubectl("wait", "--for=condition=Ready", "pod/old", "--timeout=60s")
     lab.kubectl("exec", "old", "--", "sh", "-c", "echo kept > /data/rows; chown 33:33 /data/rows")
-    assert not lab.script_succeeds("test -e /srv/old/rows"), (
+    assert not lab.try_shell(lab.node, "test -e /srv/old/rows").ok, (
         "the pod uses the host's directory, so there is nothing to migrate"
     )
 
-    planned = lab.try_fairlead("plan")
+    planned = lab.fairlead("plan", "-f", str(lab.spec_file))
     assert "`subPath` and `local` volumes" in planned.output
-    refused = lab.try_fairlead("apply")
+    refused = lab.try_apply()
     assert not refused.ok
     [copy_command] = set(re.findall(r"`(docker cp [^`]*)`", refused.output + refused.errors))
     assert re.search(r"\[kubelet-folders\] [^`]* /srv\b", refused.output + refused.errors)
     assert "(default/old)" in refused.output + refused.errors
     assert copy_command in planned.output
 
-    lab.kubectl("delete", "pod", "old", "--timeout=60s", timeout=70)
-    lab.on_server(copy_command)
-    applied = lab.try_fairlead("apply")
-    assert applied.ok, applied.errors
-    lab.create(build_volume_pod(OLD, exits=False))
-    lab.kubectl("wait", "--for=condition=Ready", "pod/old", "--timeout=60s", timeout=70)
-    assert lab.kubectl("exec", "old", "--", "sh", "-c", "cat /data/rows; stat -c %u /data/rows") == "kept\n33\n"
-    assert lab.on_server("cat /srv/old/rows") == "kept\n"
+    lab.kubectl("delete", "pod", "old", "--timeout=60s")
+    lab.shell(lab.node, copy_command)
+    lab.apply()
+    create_objects(lab, build_volume_pod(OLD, exits=False))
+    lab.kubectl("wait", "--for=condition=Ready", "pod/old", "--timeout=60s")
+    assert lab.kubectl("exec", "old", "--", "sh", "-c", "cat /data/rows; stat -c %u /data/rows") == "kept\n33"
+    assert lab.shell(lab.node, "cat /srv/old/rows") == "kept\n"

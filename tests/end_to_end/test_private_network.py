@@ -17,8 +17,9 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS, InstalledCluster
-from fairlead_testing.lab.lost_server import can_take_over, format_takeover, wait_for
+from fairlead_testing.lab.lost_server import can_take_over, format_takeover
 from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address, run_on_server
+from fairlead_testing.lab.workloads import eventually
 from fairlead_testing.lab.workstation import open_workstation, provide_wheel_and_bundle
 from fairlead_testing.pebble import run_pebble
 
@@ -159,11 +160,11 @@ def wait_for_all_agents(cluster):
     def are_connected():
         return cluster.user.json("fairlead fleet show")["connected_nodes"] == len(LAB.nodes)
 
-    wait_for(cluster, "all agents are connected", are_connected)
+    eventually(are_connected, "all agents are connected", 400)
 
 
 def test_takeover_uses_the_private_address_for_nodes_and_the_public_one_for_the_workstation(user, cluster):
-    wait_for(cluster, f"{SECOND} can take over", lambda: can_take_over(SECOND))
+    eventually(lambda: can_take_over(SECOND), f"{SECOND} can take over", 400)
     run_on_server(FIRST, "docker stop fairlead-controller")
 
     result = user.json(format_takeover(SECOND))

@@ -24,9 +24,11 @@ from fairlead_controller.plan import catalog, paths
 from fairlead_controller.plan.k8s_objects import build_role_and_binding, build_rule
 from fairlead_testing import programs
 from fairlead_testing.doc_pages import ROOT, parse_tokens
-from fairlead_testing.lab.workloads import KubectlUser, apply_spec, build_pod, eventually
-
-from .conftest import RunningLab, lab_command, push_images
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.fleet_images import push_images
+from fairlead_testing.lab.kubectl import Kubectl
+from fairlead_testing.lab.labs import run_lab
+from fairlead_testing.lab.workloads import build_pod, eventually
 
 LAB = Lab("scraped", 2)
 DOCKER, CONTAINERD = LAB.nodes
@@ -91,32 +93,31 @@ def run_query(address: str, expression: str) -> list[Any]:
 
 
 @pytest.fixture(scope="module")
-def admin() -> Iterator[KubectlUser]:
-    """kubectl in the default namespace, which has a busy pod with a limit of 10 millicores named after each node."""
-    try:
-        result = lab_command("up", "--name", LAB.name, "--servers", "2", "--addons", "none")
-        assert result.returncode == 0, result.stdout + result.stderr
-        lab, user = RunningLab(LAB), KubectlUser(LAB, "default")
-        push_images(lab, {"containerd": catalog.get_release(catalog.DEFAULT_VERSION).get_image(catalog.CONTAINERD)})
-        labeled = lab.fairlead("node", "label", CONTAINERD, f"pool={POOL}")
-        assert labeled.ok, labeled.errors
+def lab() -> Iterator[LabCluster]:
+    with run_lab(LAB, "--addons=none") as cluster:
+        push_images(cluster, {"containerd": catalog.get_release(catalog.DEFAULT_VERSION).get_image(catalog.CONTAINERD)})
+        cluster.run("node", "label", CONTAINERD, f"pool={POOL}")
         pools = {POOL: {"match": {"pool": POOL}, "runtime": "containerd"}}
-        apply_spec(LAB, pools=pools, monitoring={"exposeComponents": True})
-        script, limit = "echo hello; while :; do :; done", {"resources": {"limits": {"cpu": "10m"}}}
-        user.apply_objects(*(build_pod(node, node, script, limit, tolerations=ANY_TAINT) for node in LAB.nodes))
-        yield user
-    finally:
-        lab_command("down", "--name", LAB.name)
+        cluster.apply(pools=pools, monitoring={"exposeComponents": True})
+        yield cluster
 
 
 @pytest.fixture(scope="module")
-def query(admin: KubectlUser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Query]:
+def admin(lab: LabCluster) -> Kubectl:
+    """kubectl in the default namespace, which has a busy pod with a limit of 10 millicores named after each node."""
+    script, limit = "echo hello; while :; do :; done", {"resources": {"limits": {"cpu": "10m"}}}
+    lab.kubectl.apply_objects(*(build_pod(node, node, script, limit, tolerations=ANY_TAINT) for node in LAB.nodes))
+    return lab.kubectl
+
+
+@pytest.fixture(scope="module")
+def query(lab: LabCluster, admin: Kubectl, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Query]:
     """Queries a Prometheus on this machine, which scrapes with the permissions of the chart's ServiceAccount."""
     account = {"kind": "ServiceAccount", "name": "default", "namespace": "default"}
     rules = build_rule("get", "nodes/metrics"), {"nonResourceURLs": ["/metrics"], "verbs": ["get"]}
     admin.apply_objects(*build_role_and_binding("prometheus", account, *rules))
     directory = tmp_path_factory.mktemp("prometheus")
-    (directory / "ca.crt").write_text(RunningLab(LAB).on_server(f"cat {paths.CLUSTER_CA}"))
+    (directory / "ca.crt").write_text(lab.shell(lab.node, f"cat {paths.CLUSTER_CA}"))
     jobs = list(build_jobs(str(LAB.kubeconfig), "ca.crt", admin("create", "token", "default")))
     (directory / "prometheus.yml").write_text(json.dumps({"global": {"scrape_interval": "5s"}, "scrape_configs": jobs}))
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -148,7 +149,7 @@ def test_pod_on_containerd_has_network_series(query: Query, direction: str) -> N
 
 
 @pytest.mark.parametrize("node", LAB.nodes)
-def test_collector_reads_the_log_of_another_pod(admin: KubectlUser, node: str) -> None:
+def test_collector_reads_the_log_of_another_pod(admin: Kubectl, node: str) -> None:
     recipe, name = read_guide_block("volumes"), f"collector-{node}"
     mounts = {"volumeMounts": recipe["volumeMounts"] if node == DOCKER else recipe["volumeMounts"][:1]}
     admin.apply_objects(build_pod(name, node, "sleep 600", mounts, volumes=recipe["volumes"], tolerations=ANY_TAINT))
@@ -166,11 +167,11 @@ def test_collector_reads_the_log_of_another_pod(admin: KubectlUser, node: str) -
         ({"hostUsers": False, "nodeSelector": {POOL_LABEL: POOL}}, False),
     ],
 )
-def test_features_that_docker_lacks_get_a_warning(admin: KubectlUser, fields: dict[str, Any], is_warned: bool) -> None:
+def test_features_that_docker_lacks_get_a_warning(admin: Kubectl, fields: dict[str, Any], is_warned: bool) -> None:
     pod = build_pod("warned", restartPolicy="Never", **fields)
     job = {**pod, "apiVersion": "batch/v1", "kind": "Job", "spec": {"template": {"spec": pod["spec"]}}}
     for item in (pod, job):
-        result = admin.attempt("create", "--dry-run=server", "-f", "-", stdin=json.dumps(item))
+        result = admin.try_run("create", "--dry-run=server", "-f", "-", stdin=json.dumps(item))
         assert result.ok, result.errors
         assert ("runtime: containerd" in result.errors) == is_warned
 

@@ -7,20 +7,19 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab import install
-from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
-
-JOIN_TIMEOUT_SECONDS = 60.0
+from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import run_bare_servers
+from fairlead_testing.lab.workloads import eventually
 
 
 @pytest.fixture
-def servers() -> Iterator[BareServers]:
-    with run_bare_servers("dozen") as bare_servers:
+def servers() -> Iterator[LabCluster]:
+    with run_bare_servers(Lab("dozen", 2)) as bare_servers:
         yield bare_servers
 
 
-def test_one_script_enrolls_every_server_exactly_once(servers: BareServers) -> None:
+def test_one_script_enrolls_every_server_exactly_once(servers: LabCluster) -> None:
     script = servers.fairlead("provision", "script", "--cluster", "dozen", "--label", "zone=a", "--count", "2")
     assert script.ok, script.errors
     for node in servers.nodes:
@@ -42,18 +41,10 @@ def test_one_script_enrolls_every_server_exactly_once(servers: BareServers) -> N
     }
 
 
-def wait_for_agents(servers: BareServers) -> None:
-    def read_agent_logs() -> str:
-        return "\n".join(install.read_agent_log(node) for node in servers.nodes)
-
-    wait_until(
-        lambda: all(map(servers.is_agent_connected, servers.nodes)),
-        description="both agents are connected",
-        timeout=JOIN_TIMEOUT_SECONDS,
-        advice=read_agent_logs,
-    )
+def wait_for_agents(servers: LabCluster) -> None:
+    eventually(lambda: all(map(servers.is_agent_connected, servers.nodes)), "both agents are connected")
 
 
-def get_nodes(servers: BareServers) -> dict[str, dict[str, Any]]:
+def get_nodes(servers: LabCluster) -> dict[str, dict[str, Any]]:
     """Return the entries of `fairlead node ls` by name."""
     return {entry["name"]: entry for entry in servers.json("node", "ls")}

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from .conftest import RunningLab, lab_command
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import lab_command
 
 CONTAINER = "quick-start"
 IMAGE = "fairlead/kubelet:v1.37.2"  # every node has this image, and it contains a shell
@@ -15,21 +16,21 @@ SCRIPT = "trap 'exit 0' TERM; echo started; while :; do sleep 0.1; done"
 
 
 @pytest.fixture
-def worker(lab: RunningLab) -> Iterator[str]:
+def worker(lab: LabCluster) -> Iterator[str]:
     """The name of a worker node. The test's container is removed from it afterward."""
-    node = lab.lab.nodes[-1]
+    node = lab.nodes[-1]
     yield node
-    lab.on_server(f"docker rm --force {CONTAINER} 2>/dev/null; true", node=node)
+    lab.shell(node, f"docker rm --force {CONTAINER}")
 
 
-def test_the_sample_pod_is_created_changed_and_deleted(lab: RunningLab) -> None:
+def test_the_sample_pod_is_created_changed_and_deleted(lab: LabCluster) -> None:
     """`fairlead lab walk` does this with kubectl and nginx-test-pod.yaml."""
-    result = lab_command("walk", timeout=600)
+    result = lab_command("walk")
     assert result.returncode == 0, result.stdout + result.stderr
     assert "nginx-test" not in lab.kubectl("get", "pods", "--output=name")
 
 
-def test_everyday_docker_commands_manage_a_container_on_a_node(lab: RunningLab, worker: str) -> None:
+def test_everyday_docker_commands_manage_a_container_on_a_node(lab: LabCluster, worker: str) -> None:
     def docker(command: str, *args: str) -> str:
         result = lab.fairlead("docker", command, "--node", worker, *args)
         assert result.ok, result.errors
@@ -38,7 +39,7 @@ def test_everyday_docker_commands_manage_a_container_on_a_node(lab: RunningLab, 
     container_id = docker(
         "run", "-d", "--name", CONTAINER, "-e", "WORD=hello", "--entrypoint", "sh", IMAGE, "-c", SCRIPT
     )
-    assert lab.on_server(f"docker ps -q --no-trunc -f name=^{CONTAINER}$", node=worker).strip() == container_id
+    assert lab.shell(worker, f"docker ps -q --no-trunc -f name=^{CONTAINER}$").strip() == container_id
     assert docker("ps", "-f", f"name=^{CONTAINER}$", "--format", "{{.Names}}") == CONTAINER
     assert IMAGE in docker("images", "--format", "{{.Repository}}:{{.Tag}}").splitlines()
     assert docker("exec", CONTAINER, "sh", "-c", "echo $WORD") == "hello"
@@ -46,4 +47,4 @@ def test_everyday_docker_commands_manage_a_container_on_a_node(lab: RunningLab, 
     assert docker("logs", CONTAINER) == "started"
     assert json.loads(docker("inspect", CONTAINER))[0]["State"]["Status"] == "exited"
     assert docker("rm", CONTAINER) == CONTAINER
-    assert lab.on_server(f"docker ps -aq -f name=^{CONTAINER}$", node=worker).strip() == ""
+    assert lab.shell(worker, f"docker ps -aq -f name=^{CONTAINER}$").strip() == ""

@@ -6,14 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 from urllib.request import ProxyHandler, build_opener
 
-import pytest
-
-from fairlead_testing.lab.history_lab import HistoryLab, build_template, retry
+from fairlead_testing.lab.controller_process import start_controller, stop_controller
 from fairlead_testing.lab.leftovers import find_leftovers
 from fairlead_testing.lab.released_lab import install_release, run_released_fleet
-from fairlead_testing.lab.workloads import build_object, build_service, eventually, fetch_page
-
-pytestmark = pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")
+from fairlead_testing.lab.workloads import build_object, build_service, build_template, eventually, fetch_page
 
 
 def start_app(lab):
@@ -25,13 +21,13 @@ def start_app(lab):
     }
     template = build_template("web", container=container)
     template["spec"]["terminationGracePeriodSeconds"] = 10
-    lab.kube.apply_objects(
+    lab.kubectl.apply_objects(
         build_object("Deployment", "web", "apps/v1", replicas=2, selector=selector, template=template),
         build_object("PodDisruptionBudget", "web", "policy/v1", minAvailable=1, selector=selector),
         build_service("web", type="NodePort"),
     )
-    lab.kube("rollout", "status", "deployment/web")
-    address = f"{lab.address(lab.nodes[0])}:{lab.kube.read('service/web', '.spec.ports[0].nodePort')}"
+    lab.kubectl("rollout", "status", "deployment/web")
+    address = f"{lab.address(lab.nodes[0])}:{lab.kubectl.read('service/web', '.spec.ports[0].nodePort')}"
     eventually(lambda: fetch_page(address), "the app responds")
     return address
 
@@ -49,30 +45,23 @@ def request_until(done, address):
     return count, failures
 
 
-def assert_converted(lab):
-    versions = [node["status"]["nodeInfo"]["containerRuntimeVersion"] for node in lab.get("nodes")["items"]]
-    assert [version.partition(":")[0] for version in versions] == ["containerd"] * 3
-
-
 def test_app_responds_throughout_the_conversion(tmp_path):
-    with run_released_fleet("converted", install_release("8c76f9dc", tmp_path), 3) as released:
-        lab = HistoryLab(released.lab)
-        address, spec = start_app(lab), lab.write_spec(runtime="containerd")
-        released.stop_controller()
-        released.start_controller()
-        assert "agents upgrade" in lab.fairlead("apply", "-f", str(spec)).errors
+    with run_released_fleet("converted", install_release("8c76f9dc", tmp_path), 3) as lab:
+        address = start_app(lab)
+        stop_controller(lab.lab)
+        start_controller(lab.lab)
+        assert "agents upgrade" in lab.try_apply(runtime="containerd").errors
         lab.join()
 
         done = threading.Event()
         with ThreadPoolExecutor(1) as pool:
             requests = pool.submit(request_until, done, address)
             try:
-                lab.apply_file(spec)
-                retry(lambda: assert_converted(lab), 30)
-                lab.kube("rollout", "status", "deployment/web")
+                lab.apply(runtime="containerd")
+                assert lab.kubectl.list_runtimes() == ["containerd"] * 3
+                lab.kubectl("rollout", "status", "deployment/web")
             finally:
                 done.set()
-                lab.print_diagnostics()
         count, failures = requests.result()
         print(f"{len(failures)} of {count} requests failed.", *failures, sep="\n")
 

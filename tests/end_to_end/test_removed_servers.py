@@ -11,12 +11,14 @@ from functools import partial
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.lab.names import Lab
 from fairlead_controller.api.dependencies import get_agent_image
-from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import run_bare_servers
 from fairlead_testing.lab.leftovers import find_leftovers
+from fairlead_testing.lab.node_pods import find_broken_connections
+from fairlead_testing.lab.workloads import eventually
 
-REMOVE_TIMEOUT_SECONDS = 300.0
 FOREIGN_NAMES = ("mine", "99-mine.conflist")
 CREATE_FOREIGN_SCRIPT = f"""\
 docker run -d --name mine --restart always --entrypoint sleep {get_agent_image()} infinity
@@ -58,8 +60,8 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def servers() -> Iterator[BareServers]:
-    with run_bare_servers("removed") as bare_servers:
+def servers() -> Iterator[LabCluster]:
+    with run_bare_servers(Lab("removed", 2)) as bare_servers:
         yield bare_servers
 
 
@@ -78,80 +80,72 @@ def build_disruption_budget(name: str) -> dict[str, object]:
     return {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": content}
 
 
-def locate_pod(servers: BareServers, app: str) -> tuple[str, str]:
+def locate_pod(servers: LabCluster, app: str) -> tuple[str, str]:
     """Return the node and the UID of an app's only pod."""
     [pod] = json.loads(servers.kubectl("get", "pods", "-l", f"app={app}", "-o", "json"))["items"]
     return pod["spec"]["nodeName"], pod["metadata"]["uid"]
 
 
-def test_running_server_is_removed_cleanly_and_rejoins(servers: BareServers) -> None:
+def test_running_server_is_removed_cleanly_and_rejoins(servers: LabCluster) -> None:
     control_plane, worker = servers.nodes
     servers.join()
     servers.shell(worker, CREATE_FOREIGN_SCRIPT)
-    assert servers.apply().ok
+    servers.apply()
     for manifest in (
         build_workload("DaemonSet", "resident"),
         build_workload("Deployment", "db", replicas=1),
         build_disruption_budget("db"),
     ):
         servers.kubectl("create", "-f", "-", stdin=json.dumps(manifest))
-    servers.kubectl("rollout", "status", "daemonset/resident", "deployment/db", "--timeout=120s", timeout=130)
+    servers.kubectl("rollout", "status", "daemonset/resident", "deployment/db", "--timeout=120s")
     resident_node, resident_uid = locate_pod(servers, "resident")
     assert (resident_node, locate_pod(servers, "db")[0]) == (worker, worker)
     volume = f"/var/lib/kubelet/pods/{resident_uid}/volumes/kubernetes.io~empty-dir/data"
     servers.shell(worker, f"VOLUME={volume}\n{MOUNT_FOREIGN_SCRIPT}")
     foreign_state = servers.shell(worker, SHOW_FOREIGN_SCRIPT)
 
-    blocked = servers.fairlead(
-        "node", "remove", worker, "--yes", worker, "--deadline", "15s", timeout=REMOVE_TIMEOUT_SECONDS
-    )
+    blocked = servers.fairlead("node", "remove", worker, "--yes", worker, "--deadline", "15s")
     assert not blocked.ok
     assert "the disruption budget db needs 1 healthy pods" in blocked.errors
     assert locate_pod(servers, "db")[0] == worker, "the pod must keep running"
     assert "canceled" in servers.fairlead("node", "uncordon", worker).output
 
     servers.kubectl("delete", "poddisruptionbudget", "db")
-    drained = servers.fairlead("node", "drain", worker, timeout=REMOVE_TIMEOUT_SECONDS)
-    assert drained.ok, drained.errors
-    removed = servers.fairlead("node", "remove", worker, "--yes", worker, timeout=REMOVE_TIMEOUT_SECONDS)
+    servers.run("node", "drain", worker)
+    removed = servers.fairlead("node", "remove", worker, "--yes", worker)
     assert removed.ok, removed.output + removed.errors
     assert find_leftovers(partial(servers.shell, worker), FOREIGN_NAMES) == []
     assert servers.shell(worker, SHOW_FOREIGN_SCRIPT) == foreign_state
     assert [node["name"] for node in servers.json("node", "ls")] == [f"nodes/{control_plane}"]
-    wait_until(
-        lambda: locate_pod(servers, "db")[0] == control_plane,
-        description="the pod is rescheduled",
-        timeout=60,
-        advice=lambda: "",
-    )
+    eventually(lambda: locate_pod(servers, "db")[0] == control_plane, "the pod is rescheduled")
 
     assert "fairlead uninstall" in removed.output
     servers.shell(worker, "docker rm -f fairlead-agent && rm -r /var/lib/fairlead/*")
     assert servers.shell(worker, "ls -A /var/lib/fairlead") == ""
     servers.join(worker)
-    assert servers.apply().ok
-    assert servers.find_broken_connections() == []
+    servers.apply()
+    assert find_broken_connections(servers) == []
 
 
-def start_database(servers: BareServers, node: str) -> str:
+def start_database(servers: LabCluster, node: str) -> str:
     """Start a pod with a local volume on the node, and return the volume's directory."""
     servers.kubectl("create", "-f", "-", stdin=DATABASE.replace("NODE", node))
-    servers.kubectl("rollout", "status", "statefulset/db", "--timeout=180s", timeout=190)
+    servers.kubectl("rollout", "status", "statefulset/db", "--timeout=180s")
     servers.kubectl("exec", "db-0", "--", "touch", "/data/orders")
     volume = servers.kubectl("get", "pvc", "data-db-0", "-o=jsonpath={.spec.volumeName}")
     return servers.kubectl("get", "pv", volume, "-o=jsonpath={.spec.local.path}")
 
 
-def test_drain_and_remove_name_a_local_volume_and_keep_its_data(servers: BareServers) -> None:
+def test_drain_and_remove_name_a_local_volume_and_keep_its_data(servers: LabCluster) -> None:
     node = servers.nodes[-1]
     servers.kubectl("delete", "deployment/db")
     directory = start_database(servers, node)
 
-    drained = servers.fairlead("node", "drain", node, timeout=REMOVE_TIMEOUT_SECONDS)
+    drained = servers.fairlead("node", "drain", node)
     assert drained.ok, drained.errors
     assert all(expected in drained.errors for expected in ("default/db-0", CLAIM, directory))
 
-    removed = servers.fairlead("node", "remove", node, "--yes", node, timeout=REMOVE_TIMEOUT_SECONDS)
+    removed = servers.fairlead("node", "remove", node, "--yes", node)
     assert removed.ok, removed.errors
     assert all(expected in text for expected in (CLAIM, directory) for text in (removed.errors, removed.output))
     assert servers.shell(node, f"ls {directory}").strip() == "orders"

@@ -12,27 +12,28 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
+import yaml
 
 from fairlead.api.v1 import restores_pb2
 from fairlead_agent.components.draining import CORDON_ANNOTATION
 from fairlead_cli.lab.controller import api
-from fairlead_cli.lab.names import Lab
+from fairlead_cli.lab.names import Lab, PodRuntime
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.desired.certificates import get_tenant_user_name
+from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.lab.credentials import Credential, Endpoint
-from fairlead_testing.lab.history_lab import (
-    HistoryLab,
+from fairlead_testing.lab.labs import run_bare_servers
+from fairlead_testing.lab.workloads import (
     build_admin_binding,
+    build_object,
+    build_pod,
+    build_pvc,
     build_stateful_set,
     build_template,
-    retry,
-    run_history_lab,
+    eventually,
 )
-from fairlead_testing.lab.workloads import build_object, build_pod, build_pvc, eventually
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
-
-pytestmark = pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")
 
 NAME, NODE, FORMER_ADMIN = "reconciled", "reconciled-1", "contractor"
 OLD_TENANTS = {"shop": {"admins": ["alice", "bob"]}, "blog": {"admins": ["carol"]}}
@@ -53,7 +54,7 @@ class Restore:
     `node` and `is_webhook_blocking` describe the cluster right after the restore.
     """
 
-    lab: HistoryLab
+    lab: LabCluster
     snapshot: str
     preview: dict[str, Any]
     directories: dict[str, str]
@@ -92,78 +93,90 @@ def build_webhook() -> dict[str, Any]:
     return {**kind, "metadata": {"name": "absent"}, "webhooks": [webhook]}
 
 
-def is_webhook_blocking(lab: HistoryLab) -> bool:
-    result = lab.kube.attempt("delete", "clusterrolebinding/system:basic-user", "--dry-run=server")
+def is_webhook_blocking(lab: LabCluster) -> bool:
+    result = lab.kubectl.try_run("delete", "clusterrolebinding/system:basic-user", "--dry-run=server")
     return "absent.example.internal" in result.errors
 
 
-def set_drain_cordon(lab: HistoryLab, is_cordoned: bool) -> None:
+def set_drain_cordon(lab: LabCluster, is_cordoned: bool) -> None:
     """Patch the Node as an agent does for a drain."""
     metadata = {"annotations": {CORDON_ANNOTATION: "true" if is_cordoned else None}}
     patch = {"metadata": metadata, "spec": {"unschedulable": is_cordoned or None}}
-    lab.kube("patch", "node", NODE, "--type=merge", "--field-manager=fairlead", "--patch", json.dumps(patch))
+    lab.kubectl("patch", "node", NODE, "--type=merge", "--field-manager=fairlead", "--patch", json.dumps(patch))
 
 
-def remove_webhook_and_cordon(lab: HistoryLab) -> None:
-    lab.kube("delete", WEBHOOK, "--ignore-not-found")
+def remove_webhook_and_cordon(lab: LabCluster) -> None:
+    lab.kubectl("delete", WEBHOOK, "--ignore-not-found")
     set_drain_cordon(lab, False)
 
 
-def find_directory(lab: HistoryLab, claim: str) -> str:
+def find_directory(lab: LabCluster, claim: str) -> str:
     """Wait until a claim is bound, and return its directory on the node."""
-    return lab.kube.read(f"pv/{lab.kube.read(f'pvc/{claim}', '.spec.volumeName')}", ".spec.local.path")
+    return lab.kubectl.read(f"pv/{lab.kubectl.read(f'pvc/{claim}', '.spec.volumeName')}", ".spec.local.path")
 
 
-def read_token(lab: HistoryLab) -> Credential:
-    token = b64decode(lab.kube.read("secret/robot", ".data.token")).decode()
+def read_token(lab: LabCluster) -> Credential:
+    token = b64decode(lab.kubectl.read("secret/robot", ".data.token")).decode()
     return Credential(headers={"Authorization": f"Bearer {token}"})
 
 
-def is_accepted(lab: HistoryLab, token: Credential) -> bool:
+def is_accepted(lab: LabCluster, token: Credential) -> bool:
     return token.is_accepted_by(Endpoint(NODE, lab.address(NODE), ports.APISERVER, "/api"))
 
 
-def list_tenant_admins(lab: HistoryLab) -> list[str]:
+def has_access(lab: LabCluster, user: str, namespace: str = "default") -> bool:
+    """Return whether a user may list the pods of a namespace. A failed request is not a denial."""
+    result = lab.kubectl.in_namespace(namespace).try_run("auth", "can-i", "list", "pods", f"--as={user}")
+    assert result.output.startswith(("yes", "no")), result.errors
+    return result.output.startswith("yes")
+
+
+def apply_manifests(lab: LabCluster, *objects: dict[str, Any], tenants: dict[str, Any]) -> None:
+    path = lab.directory / "manifests.yaml"
+    path.write_text(yaml.safe_dump_all(objects))
+    lab.apply(manifests=[str(path)], tenants=tenants)
+
+
+def list_tenant_admins(lab: LabCluster) -> list[str]:
     """Return those of the original tenant admins that have access."""
     admins = ((name, admin) for name, tenant in OLD_TENANTS.items() for admin in tenant["admins"])
-    return [admin for name, admin in admins if lab.has_access(get_tenant_user_name(name, admin), name)]
+    return [admin for name, admin in admins if has_access(lab, get_tenant_user_name(name, admin), name)]
 
 
-def read_restore_concerns(lab: HistoryLab) -> str:
+def read_restore_concerns(lab: LabCluster) -> str:
     concerns = lab.get_cluster()["backups"]["concerns"]
     return "\n".join(item["reason"] for item in concerns if item["subject"] == "restore" and item["cure"])
 
 
-def create_snapshot_state(lab: HistoryLab) -> None:
+def create_snapshot_state(lab: LabCluster) -> None:
     """Create the cluster with everything that the snapshot contains."""
     job = {"spec": build_job_spec("cleanup", "rm -f /data/report")}
     cron_job = build_object("CronJob", "cleanup", "batch/v1", schedule="* * * * *", jobTemplate=job)
     lab.join()
-    lab.apply_file(lab.write_spec(build_admin_binding(FORMER_ADMIN), cron_job, tenants=OLD_TENANTS))
-    lab.refresh_kubeconfig()
+    apply_manifests(lab, build_admin_binding(FORMER_ADMIN), cron_job, tenants=OLD_TENANTS)
     claims = ("shared", "deleted")
-    lab.kube.apply_objects(TOKEN_SECRET, *map(build_pvc, claims), *(build_pod(name, claim=name) for name in claims))
-    assert lab.has_access(FORMER_ADMIN)
+    lab.kubectl.apply_objects(TOKEN_SECRET, *map(build_pvc, claims), *(build_pod(name, claim=name) for name in claims))
+    assert has_access(lab, FORMER_ADMIN)
     assert list_tenant_admins(lab) == ["alice", "bob", "carol"]
     assert is_accepted(lab, read_token(lab))
-    lab.kube.apply_objects(build_webhook())
+    lab.kubectl.apply_objects(build_webhook())
     eventually(lambda: is_webhook_blocking(lab), "the webhook blocks requests", 30)
     set_drain_cordon(lab, True)
 
 
-def change_after_snapshot(lab: HistoryLab) -> dict[str, str]:
+def change_after_snapshot(lab: LabCluster) -> dict[str, str]:
     """Change the spec, the volumes and a key. Return the directory of each remaining claim."""
     remove_webhook_and_cordon(lab)
     deleted = find_directory(lab, "deleted")
-    lab.kube("delete", "pod/deleted", "pvc/deleted", "--wait=false")
+    lab.kubectl("delete", "pod/deleted", "pvc/deleted", "--wait=false")
     job = build_object("Job", "initialize", "batch/v1", **build_job_spec("initialize", "echo initial > /data/rows"))
     job["metadata"]["annotations"] = {"helm.sh/hook": "post-install"}
-    lab.apply_file(lab.write_spec(job, build_stateful_set("newer"), tenants=NEW_TENANTS))
-    lab.kube.apply_objects(build_pvc("manual"), build_pod("manual", claim="manual"))
-    lab.kube("wait", "job/initialize", "--for=condition=Complete", "--timeout=120s")
+    apply_manifests(lab, job, build_stateful_set("newer"), tenants=NEW_TENANTS)
+    lab.kubectl.apply_objects(build_pvc("manual"), build_pod("manual", claim="manual"))
+    lab.kubectl("wait", "job/initialize", "--for=condition=Complete", "--timeout=120s")
     eventually(lambda: not lab.get("cronjobs,jobs,pods", "--selector=app=cleanup")["items"], "the CronJob is pruned")
-    retry(lambda: lab.shell(NODE, f"test ! -e {deleted}"))
-    assert not lab.has_access(FORMER_ADMIN)
+    eventually(lambda: lab.try_shell(NODE, f"test ! -e {deleted}").ok, "the directory of the claim is deleted")
+    assert not has_access(lab, FORMER_ADMIN)
     assert list_tenant_admins(lab) == ["alice"]
 
     directories = {claim: find_directory(lab, claim) for claim in ("shared", "data-newer-0", "manual")}
@@ -176,32 +189,27 @@ def change_after_snapshot(lab: HistoryLab) -> dict[str, str]:
 @pytest.fixture(scope="module")
 def restore() -> Iterator[Restore]:
     """Build the history and restore the snapshot, with only the commands of version 0.2.0."""
-    with run_history_lab(Lab(NAME, 1)) as lab:
+    with run_bare_servers(Lab(NAME, 1), PodRuntime.CONTAINERD) as lab:
         create_snapshot_state(lab)
         old_token, snapshot = read_token(lab), lab.create_snapshot()
         directories = change_after_snapshot(lab)
         preview = lab.run_json("snapshot", "restore", snapshot, "--dry-run")["preview"]
         (lab.lab.directory / "preview.json").write_text(json.dumps(preview, indent=2))
         lab.run("snapshot", "restore", snapshot, "--yes", NAME)
-        node, is_blocking = retry(lambda: lab.get("node", NODE)), is_webhook_blocking(lab)
+        node, is_blocking = lab.get("node", NODE), is_webhook_blocking(lab)
         remove_webhook_and_cordon(lab)  # Either would hide a repeated Job or an empty volume.
         yield Restore(lab, snapshot, preview, directories, old_token, node, is_blocking)
 
 
 @pytest.fixture(autouse=True)
-def lab(restore: Restore, request: pytest.FixtureRequest) -> Iterator[HistoryLab]:
-    """The lab, which prints diagnostics if the test fails."""
-    failures = request.session.testsfailed
-    yield restore.lab
-    if request.session.testsfailed > failures:
-        print(restore.effects, restore.preview["changes"]["unavailable_reason"], sep="\n")
-        restore.lab.print_diagnostics()
+def lab(restore: Restore) -> LabCluster:
+    return restore.lab
 
 
-def test_new_pod_starts_and_resolves_a_name(lab: HistoryLab) -> None:
+def test_new_pod_starts_and_resolves_a_name(lab: LabCluster) -> None:
     script = "getent hosts kubernetes.default.svc.cluster.local"
-    lab.kube("create", "-f", "-", stdin=json.dumps(build_pod("probe", script=script, restartPolicy="OnFailure")))
-    lab.kube("wait", "pod/probe", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=90s")
+    lab.kubectl("create", "-f", "-", stdin=json.dumps(build_pod("probe", script=script, restartPolicy="OnFailure")))
+    lab.kubectl("wait", "pod/probe", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=90s")
 
 
 def test_cordon_of_a_finished_drain_is_removed(restore: Restore) -> None:
@@ -210,65 +218,65 @@ def test_cordon_of_a_finished_drain_is_removed(restore: Restore) -> None:
     assert NODE in restore.effects
 
 
-def test_removed_admin_is_pruned_despite_a_failing_webhook(lab: HistoryLab, restore: Restore) -> None:
-    assert not lab.has_access(FORMER_ADMIN)
+def test_removed_admin_is_pruned_despite_a_failing_webhook(lab: LabCluster, restore: Restore) -> None:
+    assert not has_access(lab, FORMER_ADMIN)
     assert restore.is_webhook_blocking, "the restored webhook must be enforced after the restore"
     assert f"clusterrolebindings/{FORMER_ADMIN}" in restore.effects
 
 
-def test_removed_tenant_admins_have_no_access(lab: HistoryLab) -> None:
+def test_removed_tenant_admins_have_no_access(lab: LabCluster) -> None:
     assert list_tenant_admins(lab) == ["alice"]
     assert lab.get("namespace/blog")["status"]["phase"] == "Active"
 
 
-def test_removed_cron_job_is_pruned_before_it_runs(lab: HistoryLab, restore: Restore) -> None:
-    assert lab.kube("get", "cronjobs", "-o=name") == ""
+def test_removed_cron_job_is_pruned_before_it_runs(lab: LabCluster, restore: Restore) -> None:
+    assert lab.kubectl("get", "cronjobs", "-o=name") == ""
     assert restore.read_shared_file("report") == ["written"]
     assert "cronjobs/default/cleanup" in restore.effects
 
 
-def test_finished_job_does_not_run_again(lab: HistoryLab, restore: Restore) -> None:
-    conditions = lab.kube.read("job/initialize", ".status.conditions[*].type").split()
+def test_finished_job_does_not_run_again(lab: LabCluster, restore: Restore) -> None:
+    conditions = lab.kubectl.read("job/initialize", ".status.conditions[*].type").split()
     assert restore.read_shared_file("rows") == ["initial", "appended"]
     assert conditions == ["Suspended"]
     assert "default/initialize" in restore.effects
     assert "default/initialize" in read_restore_concerns(lab)
 
 
-def test_token_secret_is_renewed_with_the_current_key(lab: HistoryLab, restore: Restore) -> None:
+def test_token_secret_is_renewed_with_the_current_key(lab: LabCluster, restore: Restore) -> None:
     eventually(lambda: is_accepted(lab, read_token(lab)), "the API server accepts the Secret's token", 20)
     assert not is_accepted(lab, restore.old_token)
     assert "default/robot" in restore.effects
 
 
-def test_newer_stateful_set_keeps_its_volume(lab: HistoryLab, restore: Restore) -> None:
+def test_newer_stateful_set_keeps_its_volume(lab: LabCluster, restore: Restore) -> None:
     assert find_directory(lab, "data-newer-0") == restore.directories["data-newer-0"]
-    assert retry(lambda: lab.kube.run_in("newer-0", "cat /data/rows")) == "appended"
+    assert lab.kubectl.run_when_started("newer-0", "cat /data/rows") == "appended"
     assert "default/data-newer-0" in restore.effects
 
 
-def test_volume_of_a_newer_unmanaged_claim_is_reported_and_binds_again(lab: HistoryLab, restore: Restore) -> None:
+def test_volume_of_a_newer_unmanaged_claim_is_reported_and_binds_again(lab: LabCluster, restore: Restore) -> None:
     assert "default/manual" in read_restore_concerns(lab)
-    lab.kube.apply_objects(build_pvc("manual"), build_pod("reader", claim="manual"))
+    lab.kubectl.apply_objects(build_pvc("manual"), build_pod("reader", claim="manual"))
     assert find_directory(lab, "manual") == restore.directories["manual"]
-    assert lab.kube.run_in("reader", "cat /data/rows") == "appended"
+    assert lab.kubectl.run_in("reader", "cat /data/rows") == "appended"
 
 
-def test_restored_claim_without_a_directory_is_reported(lab: HistoryLab) -> None:
+def test_restored_claim_without_a_directory_is_reported(lab: LabCluster) -> None:
     concerns = read_restore_concerns(lab)
     assert "default/deleted" in concerns
     assert "default/shared" not in concerns
     lab.shell(NODE, f"test ! -e {find_directory(lab, 'deleted')}")
 
 
-def test_suspended_job_runs_when_a_user_resumes_it(lab: HistoryLab, restore: Restore) -> None:
+def test_suspended_job_runs_when_a_user_resumes_it(lab: LabCluster, restore: Restore) -> None:
     assert lab.get("job/initialize")["spec"]["suspend"]
-    lab.kube("patch", "job", "initialize", "-p", '{"spec":{"suspend":false}}')
-    lab.kube("wait", "job/initialize", "--for=condition=Complete", "--timeout=90s")
+    lab.kubectl("patch", "job", "initialize", "-p", '{"spec":{"suspend":false}}')
+    lab.kubectl("wait", "job/initialize", "--for=condition=Complete", "--timeout=90s")
     assert restore.read_shared_file("rows") == ["initial"]
 
 
-def test_rollout_status_shows_the_unconfirmed_restore(lab: HistoryLab) -> None:
+def test_rollout_status_shows_the_unconfirmed_restore(lab: LabCluster) -> None:
     operation = lab.run_json("rollout", "status", NAME, "--wait")["operation"]
     assert (operation["kind"], operation["state"]) == ("restore", "succeeded")
     assert {phase["name"]: phase["state"] for phase in operation["phases"]}["reconcile-objects"] == "done"
@@ -276,7 +284,7 @@ def test_rollout_status_shows_the_unconfirmed_restore(lab: HistoryLab) -> None:
     assert "default/deleted" in "\n".join(operation["restore"]["findings"])
 
 
-def test_rollout_undo_does_not_revert_the_spec_instead_of_the_restore(lab: HistoryLab) -> None:
+def test_rollout_undo_does_not_revert_the_spec_instead_of_the_restore(lab: LabCluster) -> None:
     revisions = len(lab.json("rollout", "history", NAME))
     refused = lab.fairlead("rollout", "undo", NAME, "--yes")
     assert refused.code == 1, refused.output
@@ -284,7 +292,7 @@ def test_rollout_undo_does_not_revert_the_spec_instead_of_the_restore(lab: Histo
     assert len(lab.json("rollout", "history", NAME)) == revisions
 
 
-def test_rollout_confirm_deletes_the_previous_data(lab: HistoryLab) -> None:
+def test_rollout_confirm_deletes_the_previous_data(lab: LabCluster) -> None:
     list_previous_data = "find /var/lib/etcd -maxdepth 1 -name 'data.*'"
     assert lab.shell(NODE, list_previous_data)
     lab.run("rollout", "confirm", NAME, "--yes")
@@ -292,12 +300,11 @@ def test_rollout_confirm_deletes_the_previous_data(lab: HistoryLab) -> None:
     assert not lab.run_json("rollout", "status", NAME)["operation"]["restore"]["awaits_confirmation"]
 
 
-def test_snapshot_with_another_service_cidr_is_refused_before_anything_stops(lab: HistoryLab, restore: Restore) -> None:
-    cidr = lab.kube.read("servicecidr/kubernetes", ".spec.cidrs[0]")
+def test_snapshot_with_another_service_cidr_is_refused_before_anything_stops(lab: LabCluster, restore: Restore) -> None:
+    cidr = lab.kubectl.read("servicecidr/kubernetes", ".spec.cidrs[0]")
     lab.delete_cluster()
     addons = {"localStorage": False, "networkPolicies": False}
-    lab.apply_file(lab.write_spec(network={"services": "10.43.0.0/16"}, addons=addons))
-    lab.refresh_kubeconfig()
+    lab.apply(network={"services": "10.43.0.0/16"}, addons=addons)
     list_start_times = "docker inspect -f '{{.State.StartedAt}}' fairlead-etcd fairlead-kube-apiserver"
     started = lab.shell(NODE, list_start_times)
 

@@ -9,11 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import run_lab
 from fairlead_wire.kubernetes.encryption import CONFIG_PATH, get_value_prefix, list_key_ids
-
-from .conftest import RunningLab, lab_command
 
 NAME = "secrets"
 VALUE, CONTROL = secrets.token_hex(16), secrets.token_hex(16)
@@ -21,43 +20,35 @@ VALUE, CONTROL = secrets.token_hex(16), secrets.token_hex(16)
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[RunningLab]:
-    try:
-        result = lab_command("up", "--name", NAME, "--servers", "1", "--addons", "none")
-        assert result.returncode == 0, result.stdout + result.stderr
-        lab = RunningLab(Lab(NAME, 1))
+def cluster() -> Iterator[LabCluster]:
+    with run_lab(Lab(NAME, 1), "--addons=none") as lab:
         lab.kubectl("create", "secret", "generic", "password", f"--from-literal=value={VALUE}")
         lab.kubectl("create", "configmap", "control", f"--from-literal=value={CONTROL}")
         yield lab
-    finally:
-        lab_command("down", "--name", NAME)
 
 
 @pytest.fixture(scope="module")
-def snapshot(cluster: RunningLab) -> str:
+def snapshot(cluster: LabCluster) -> str:
     """The name of a snapshot from before the rotation."""
-    return product_cli.run_fairlead_json(cluster.lab, "snapshot", "create", NAME, timeout=120)["name"].split("/")[1]
+    return cluster.run_json("snapshot", "create", NAME)["name"].split("/")[1]
 
 
-def run(cluster: RunningLab, *args: str) -> str:
-    result = cluster.fairlead(*args, timeout=600)
-    assert result.ok, result.output + result.errors
-    return result.output + result.errors
+def read_key_ids(cluster: LabCluster) -> list[str]:
+    return list_key_ids(cluster.shell(cluster.node, f"grep -v secret: {CONFIG_PATH}").encode())
 
 
-def read_key_ids(cluster: RunningLab) -> list[str]:
-    return list_key_ids(cluster.on_server(f"grep -v secret: {CONFIG_PATH}").encode())
-
-
-def read_secret(cluster: RunningLab) -> str:
+def read_secret(cluster: LabCluster) -> str:
     return b64decode(cluster.get("secret", "password")["data"]["value"]).decode()
 
 
-def test_value_is_in_neither_etcd_nor_an_exported_snapshot(cluster: RunningLab, snapshot: str, tmp_path: Path) -> None:
+def test_value_is_in_neither_etcd_nor_an_exported_snapshot(cluster: LabCluster, snapshot: str, tmp_path: Path) -> None:
     [key_id] = read_key_ids(cluster)
-    assert cluster.on_server(f"grep -rl {CONTROL} /var/lib/etcd")
-    assert cluster.on_server(f"grep -rl {VALUE} /var/lib/etcd /var/log/kubernetes /var/lib/fairlead; true") == ""
-    run(cluster, "snapshot", "export", snapshot, "--out", str(tmp_path / "db"), "--keys-out", str(tmp_path / "keys"))
+    assert cluster.shell(cluster.node, f"grep -rl {CONTROL} /var/lib/etcd")
+    assert (
+        cluster.shell(cluster.node, f"grep -rl {VALUE} /var/lib/etcd /var/log/kubernetes /var/lib/fairlead || true")
+        == ""
+    )
+    cluster.run("snapshot", "export", snapshot, "--out", str(tmp_path / "db"), "--keys-out", str(tmp_path / "keys"))
     content = (tmp_path / "db").read_bytes()
     assert CONTROL.encode() in content
     assert get_value_prefix(key_id) in content
@@ -65,26 +56,24 @@ def test_value_is_in_neither_etcd_nor_an_exported_snapshot(cluster: RunningLab, 
     assert key_id in list_key_ids((tmp_path / "keys").read_bytes())
 
 
-def test_snapshot_from_before_a_rotation_is_verified_and_restored(cluster: RunningLab, snapshot: str) -> None:
+def test_snapshot_from_before_a_rotation_is_verified_and_restored(cluster: LabCluster, snapshot: str) -> None:
     [old] = read_key_ids(cluster)
-    run(cluster, "secrets", "rotate-key", NAME, "--yes", NAME)
+    cluster.run("secrets", "rotate-key", NAME, "--yes", NAME)
     [new] = read_key_ids(cluster)
     assert new != old
     assert read_secret(cluster) == VALUE
 
     cluster.kubectl("delete", "secret", "password")
-    run(cluster, "snapshot", "verify", snapshot)
-    assert old in run(cluster, "snapshot", "restore", snapshot, "--dry-run")
-    run(cluster, "snapshot", "restore", snapshot, "--yes", NAME)
+    cluster.run("snapshot", "verify", snapshot)
+    preview = cluster.fairlead("snapshot", "restore", snapshot, "--dry-run")
+    assert (preview.ok, old in preview.output + preview.errors) == (True, True)
+    cluster.run("snapshot", "restore", snapshot, "--yes", NAME)
     assert read_key_ids(cluster) == [new, old]
     assert read_secret(cluster) == VALUE
 
 
-def test_apply_decrypts_the_secrets(cluster: RunningLab) -> None:
-    spec = cluster.lab.directory / "spec" / "cluster.yaml"
-    changed = spec.with_name("unencrypted.yaml")
-    changed.write_text(spec.read_text().replace("\nspec:\n", "\nspec:\n  security: {secretsEncryption: false}\n"))
-    run(cluster, "apply", "-f", str(changed))
+def test_apply_decrypts_the_secrets(cluster: LabCluster) -> None:
+    cluster.apply(security={"secretsEncryption": False})
     assert not any("encryption-provider" in argument for argument in cluster.component("kube-apiserver")["Args"])
     assert read_secret(cluster) == VALUE
-    assert cluster.on_server(f"grep -rl {VALUE} /var/lib/etcd/data")
+    assert cluster.shell(cluster.node, f"grep -rl {VALUE} /var/lib/etcd/data")

@@ -9,7 +9,7 @@ import pytest
 import urllib3
 
 from fairlead_cli.lab import network
-from fairlead_testing.lab.workloads import KubectlUser, build_pod, eventually
+from fairlead_testing.lab.workloads import build_pod, eventually
 
 AUDIT_DIRECTORY = "/var/log/kubernetes/audit"
 PASSWORD = "not-in-the-audit-log"
@@ -19,10 +19,10 @@ CBC_CIPHER, GCM_CIPHER = "ECDHE-ECDSA-AES128-SHA", "ECDHE-ECDSA-AES128-GCM-SHA25
 @pytest.fixture(scope="module")
 def user(lab):
     """A kubectl user in a new namespace without Pod Security labels."""
-    user = KubectlUser(lab.lab, "secure-defaults")
+    user = lab.kubectl.in_namespace("secure-defaults")
     user("create", "namespace", user.namespace)
     try:
-        eventually(lambda: user.attempt("get", "serviceaccount", "default").ok, "the default ServiceAccount exists")
+        eventually(lambda: user.try_run("get", "serviceaccount", "default").ok, "the default ServiceAccount exists")
         yield user
     finally:
         user("delete", "namespace", user.namespace)
@@ -51,12 +51,12 @@ def test_audit_log_is_private_and_records_secret_access_without_values(lab, user
     user("create", "secret", "generic", "audited", f"--from-literal=password={PASSWORD}")
     user("get", "secret", "audited")
     search = f"grep -h /namespaces/{user.namespace}/secrets/audited {AUDIT_DIRECTORY}/*.log || true"
-    event = json.loads(eventually(lambda: lab.on_server(search), "the request is logged", 30).splitlines()[-1])
+    event = json.loads(eventually(lambda: lab.shell(lab.node, search), "the request is logged", 30).splitlines()[-1])
     assert (event["verb"], event["level"]) == ("get", "Metadata")
     assert event["user"]["username"].startswith("fairlead:")
     encoded = base64.b64encode(PASSWORD.encode()).decode()
-    assert lab.on_server(f"grep -rl -e {PASSWORD} -e {encoded} {AUDIT_DIRECTORY} || true") == ""
-    assert lab.on_server(f"stat -c %a {AUDIT_DIRECTORY} {AUDIT_DIRECTORY}/audit.log").split() == ["700", "600"]
+    assert lab.shell(lab.node, f"grep -rl -e {PASSWORD} -e {encoded} {AUDIT_DIRECTORY} || true") == ""
+    assert lab.shell(lab.node, f"stat -c %a {AUDIT_DIRECTORY} {AUDIT_DIRECTORY}/audit.log").split() == ["700", "600"]
 
 
 @pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning")
@@ -81,7 +81,7 @@ def test_only_modern_ciphers_are_accepted(address, port):
 
 
 def test_privileged_pod_causes_a_warning_and_only_the_cis_profile_rejects_it(lab, user):
-    security = json.loads(lab.fairlead("cluster", "show", lab.lab.name, "-o", "json").output)["security"]
-    result = user.attempt("apply", "--dry-run=server", "-f", "-", stdin=json.dumps(build_pod("host", hostNetwork=True)))
+    security = json.loads(lab.fairlead("cluster", "show", lab.name, "-o", "json").output)["security"]
+    result = user.try_run("apply", "--dry-run=server", "-f", "-", stdin=json.dumps(build_pod("host", hostNetwork=True)))
     assert 'PodSecurity "baseline:latest"' in result.errors
     assert result.ok == (security["profile"] != "cis")

@@ -9,12 +9,9 @@ import pytest
 
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
-from fairlead_testing.lab.pod_runtime import RUNTIME
 from fairlead_testing.lab.workloads import (
     DROPPED,
     OPEN,
-    KubectlUser,
-    apply_spec,
     build_connect_script,
     build_http_route,
     build_ingress,
@@ -36,23 +33,21 @@ TENANTS = {
 @pytest.fixture(scope="module")
 def tenant_users(lab, tmp_path_factory):
     """One kubectl user per tenant. Each tenant has a pod on each worker and a LoadBalancer Service."""
-    apply_spec(lab.lab, tenants=TENANTS)
+    lab.apply(tenants=TENANTS)
     try:
         users = []
         for tenant, user in (("shop", "alice"), ("blog", "bob")):
             file = tmp_path_factory.mktemp(user) / "kubeconfig"
-            assert lab.fairlead(
-                "kubeconfig", "lab", "--tenant", tenant, "--user", user, "--ttl", "8h", "--out", str(file)
-            ).ok
-            users.append(KubectlUser(lab.lab, kubeconfig=file))
+            lab.run("kubeconfig", "lab", "--tenant", tenant, "--user", user, "--ttl", "8h", "--out", str(file))
+            users.append(lab.kubectl.with_kubeconfig(file))
             users[-1].apply_objects(
                 build_pod("near", "lab-2"), build_pod("far", "lab-3"), build_service("far", type="LoadBalancer")
             )
             wait_for_quota_usage(users[-1], "services.loadbalancers", 1)
         yield users
     finally:
-        apply_spec(lab.lab)
-        KubectlUser(lab.lab)("delete", "namespace", *TENANTS)
+        lab.apply()
+        lab.kubectl("delete", "namespace", *TENANTS)
 
 
 def wait_for_quota_usage(user, resource, count):
@@ -100,12 +95,12 @@ def test_tenant_cannot_reach_other_tenants_or_the_nodes(lab, alice, bob):
     script = build_connect_script(targets)
     assert set(alice.run_in("near", script).splitlines()) == {f"{name}={DROPPED}" for name in targets}
     # Every target is listening, so network isolation is what dropped the connections.
-    control_results = {*bob.run_in("near", script).splitlines(), *lab.on_server(script, node="lab-2").splitlines()}
+    control_results = {*bob.run_in("near", script).splitlines(), *lab.shell("lab-2", script).splitlines()}
     assert control_results >= {f"{name}={OPEN}" for name in targets}
 
 
 def test_non_tenant_pod_cannot_reach_tenant_pods(lab, alice):
-    admin = KubectlUser(lab.lab, "default")
+    admin = lab.kubectl
     admin.apply_objects(build_pod("stranger", "lab-2"))
     try:
         assert {admin.connect("stranger", alice.get_ip_address(pod)) for pod in ("pod/near", "pod/far")} == {DROPPED}
@@ -198,7 +193,7 @@ FORBIDDEN_OBJECTS = {
 @pytest.mark.parametrize("attempt", FORBIDDEN_OBJECTS)
 def test_apiserver_rejects_forbidden_tenant_objects(alice, attempt):
     manifest, reason = FORBIDDEN_OBJECTS[attempt]
-    assert re.search(reason, alice.attempt("create", "--dry-run=server", "-f", "-", stdin=json.dumps(manifest)).errors)
+    assert re.search(reason, alice.try_run("create", "--dry-run=server", "-f", "-", stdin=json.dumps(manifest)).errors)
 
 
 @pytest.mark.parametrize(
@@ -214,15 +209,15 @@ def test_apiserver_rejects_forbidden_tenant_objects(alice, attempt):
     ],
 )
 def test_tenant_role_denies_forbidden_commands(alice, words, reason):
-    assert reason in alice.attempt(*words.split()).errors
+    assert reason in alice.try_run(*words.split()).errors
 
 
 def test_tenant_service_accounts_get_roles_and_only_short_lived_tokens(lab, alice):
     dry_run = ("create", "--dry-run=server", "-f", "-")
     alice(*dry_run, stdin=json.dumps(build_role_binding("ServiceAccount", "default")))
     assert alice("create", "token", "default")
-    assert "fairlead-tenant-tokens" in alice.attempt("create", "token", "default", "--duration=87600h").errors
-    KubectlUser(lab.lab, "shop")(*dry_run, stdin=json.dumps(build_role_binding("Group", "auditors")))
+    assert "fairlead-tenant-tokens" in alice.try_run("create", "token", "default", "--duration=87600h").errors
+    lab.kubectl.in_namespace("shop")(*dry_run, stdin=json.dumps(build_role_binding("Group", "auditors")))
 
 
 def test_objects_other_than_pods_are_limited_too(alice):
@@ -234,7 +229,7 @@ def test_objects_other_than_pods_are_limited_too(alice):
     )
     try:
         assert re.search(
-            "exceeded quota.*count/deployments", alice.attempt("create", "-f", "-", stdin=manifests).errors
+            "exceeded quota.*count/deployments", alice.try_run("create", "-f", "-", stdin=manifests).errors
         )
     finally:
         alice("delete", "deployments", "--selector=many", "--wait=false")
@@ -244,9 +239,9 @@ def test_objects_other_than_pods_are_limited_too(alice):
 def test_tenant_cannot_exceed_its_pod_quota(alice):
     manifests = "".join(json.dumps(build_pod(f"more-{number}", "nowhere")) for number in range(3))
     try:
-        assert alice.attempt("create", "-f", "-", stdin=manifests).output.count("created") == 3
+        assert alice.try_run("create", "-f", "-", stdin=manifests).output.count("created") == 3
         wait_for_quota_usage(alice, "pods", 5)
-        refused = alice.attempt(
+        refused = alice.try_run(
             "create", "--dry-run=server", "-f", "-", stdin=json.dumps(build_pod("sixth", "nowhere"))
         )
         assert "limited: pods=5" in refused.errors
@@ -280,11 +275,11 @@ def test_tenant_is_reachable_by_node_port_ingress_and_route(lab, alice):
 
 def test_tenant_hostname_cannot_serve_the_application_of_a_namespace_with_a_longer_name(lab, alice):
     """Service `admin-far` in `shop` and Service `far` in `shop-admin` have the same key in Traefik."""
-    admin = KubectlUser(lab.lab, "shop-admin")
+    admin = lab.kubectl.in_namespace("shop-admin")
 
     def try_ingress(user, name, service):
         ingress = build_ingress(name, {f"{name}.shop.example.internal": service})
-        return user.attempt("create", "--dry-run=server", "-f", "-", stdin=json.dumps(ingress)).errors
+        return user.try_run("create", "--dry-run=server", "-f", "-", stdin=json.dumps(ingress)).errors
 
     alice("create", "-f", "-", stdin=json.dumps(build_ingress("early", {"early.shop.example.internal": "admin-far"})))
     admin("create", "namespace", "shop-admin")
@@ -306,17 +301,17 @@ def test_tls_secrets_setting_allows_a_secret_that_outlasts_the_setting(lab, alic
         tls = [{"hosts": ["own.shop.example.internal"], "secretName": secret}]
         patch = json.dumps({"spec": {"tls": tls}})
         return (
-            "patched" in alice.attempt("patch", "ingress/own", "--type=merge", "--dry-run=server", "-p", patch).output
+            "patched" in alice.try_run("patch", "ingress/own", "--type=merge", "--dry-run=server", "-p", patch).output
         )
 
-    apply_spec(lab.lab, tenants={**TENANTS, "shop": {**TENANTS["shop"], "tlsSecrets": True}})
+    lab.apply(tenants={**TENANTS, "shop": {**TENANTS["shop"], "tlsSecrets": True}})
     try:
         eventually(
-            lambda: "created" in alice.attempt("create", "-f", "-", stdin=json.dumps(OWN_CERTIFICATE)).output,
+            lambda: "created" in alice.try_run("create", "-f", "-", stdin=json.dumps(OWN_CERTIFICATE)).output,
             "the policy allows the Secret",
         )
     finally:
-        apply_spec(lab.lab, tenants=TENANTS)
+        lab.apply(tenants=TENANTS)
     eventually(lambda: not is_admitted("another"), "the policy rejects another Secret")
     assert is_admitted("")
     alice("annotate", "ingress/own", "updated=true")
@@ -333,7 +328,7 @@ def test_tenant_can_use_volumes_secrets_workloads_roles_and_metrics(alice):
     alice("logs", "deployment/web")
     alice("get", "all")
     alice("delete", "deployment/web", "pod/rows", "pvc/rows")
-    eventually(lambda: "near" in alice.attempt("top", "pods").output, "its pods have metrics")
+    eventually(lambda: "near" in alice.try_run("top", "pods").output, "its pods have metrics")
 
 
 def test_tenant_pod_has_memory_and_pid_limits(lab, alice):
@@ -345,9 +340,7 @@ def test_tenant_pod_has_memory_and_pid_limits(lab, alice):
     )
     assert alice.read("pod/greedy", ".status.containerStatuses[0].state.terminated.exitCode") == "137"
     uid = alice.read("pod/near", ".metadata.uid")
-    assert lab.on_server(f"find /sys/fs/cgroup -path '*pod{uid}/pids.max' | xargs cat", node="lab-2").split() == [
-        "4096"
-    ]
+    assert lab.shell("lab-2", f"find /sys/fs/cgroup -path '*pod{uid}/pids.max' | xargs cat").split() == ["4096"]
 
 
 @pytest.fixture
@@ -356,18 +349,18 @@ def gvisor(lab):
 
     If the lab wraps runc, runsc gets the same wrapper.
     """
-    daemon_config = json.loads(lab.on_server("cat /etc/docker/daemon.json", node="lab-3"))
+    daemon_config = json.loads(lab.shell("lab-3", "cat /etc/docker/daemon.json"))
     install = """set -e; apt-get update; apt-get install -y --no-install-recommends runsc; cd /usr/local/bin
     if [ -x fairlead-lab-runtime ]; then sed 's,^exec runc,exec /usr/bin/runsc,' fairlead-lab-runtime > runsc
     chmod +x runsc; fi"""
-    lab.on_server(install, 300, "lab-3")
+    lab.shell("lab-3", install)
 
     def configure_runtimes(runtimes):
         settings = json.dumps({**daemon_config, "runtimes": runtimes} if runtimes else daemon_config)
-        lab.on_server(f"echo '{settings}' > /etc/docker/daemon.json; pkill dockerd", node="lab-3")
+        lab.shell("lab-3", f"echo '{settings}' > /etc/docker/daemon.json; pkill dockerd")
         check_runtime = f"docker info | grep Runtimes: | grep {'' if runtimes else '-v'} runsc"
         eventually(lambda: docker.run_on_node("lab-3", check_runtime).ok, "Docker has restarted")
-        lab.on_server("docker restart fairlead-agent", node="lab-3")
+        lab.shell("lab-3", "docker restart fairlead-agent")
         eventually(
             lambda: len(lab.get("runtimeclasses")["items"]) == len(runtimes),
             "the RuntimeClasses match Docker's runtimes",
@@ -378,9 +371,8 @@ def gvisor(lab):
     configure_runtimes({})
 
 
-@pytest.mark.skipif(RUNTIME != "docker", reason="Debian's runsc package has no containerd-shim-runsc-v1")
 def test_runtime_setting_runs_tenant_pods_in_gvisor(lab, alice, bob, gvisor):
-    apply_spec(lab.lab, tenants={**TENANTS, "shop": {**TENANTS["shop"], "runtime": "runsc"}})
+    lab.apply(tenants={**TENANTS, "shop": {**TENANTS["shop"], "runtime": "runsc"}})
     alice.apply_objects(build_pod("walled"))
     assert "gVisor" in alice.run_in("walled", "dmesg")
     assert alice.read("pod/walled", ".spec.nodeSelector") == '{"runtime.fairlead.dev/runsc":"true"}'
@@ -391,7 +383,7 @@ def test_runtime_setting_runs_tenant_pods_in_gvisor(lab, alice, bob, gvisor):
 
 def test_reach_setting_opens_a_network_and_removed_tenant_loses_access(lab, alice, bob):
     addresses = network.require_addresses(lab.lab)
-    apply_spec(lab.lab, tenants={"shop": {**TENANTS["shop"], "reach": [str(addresses.subnet)]}})
+    lab.apply(tenants={"shop": {**TENANTS["shop"], "reach": [str(addresses.subnet)]}})
     assert (
         alice.connect("near", addresses.registry, 5000),
         alice.connect("near", addresses.get_server_address(2), 10250),
@@ -399,5 +391,7 @@ def test_reach_setting_opens_a_network_and_removed_tenant_loses_access(lab, alic
         OPEN,
         DROPPED,
     )
-    assert "Forbidden" in bob.attempt("get", "pods").errors
-    assert KubectlUser(lab.lab, "blog").connect("near", addresses.registry, 5000) == DROPPED, "its pods stay isolated"
+    assert "Forbidden" in bob.try_run("get", "pods").errors
+    assert lab.kubectl.in_namespace("blog").connect("near", addresses.registry, 5000) == DROPPED, (
+        "its pods stay isolated"
+    )

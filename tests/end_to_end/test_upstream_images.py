@@ -11,12 +11,8 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.images.upstream_release import serve_release
-from fairlead_testing.lab.fault_lab import FaultLab, run_lab_command
+from fairlead_testing.lab.labs import run_lab
 from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
-
-NAME = "upstream"
-UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS = 1500.0, 200.0
-pytestmark = pytest.mark.timeout(UP_TIMEOUT_SECONDS + DOWN_TIMEOUT_SECONDS)
 
 
 @pytest.fixture(scope="module")
@@ -37,19 +33,15 @@ def lab(tmp_path_factory, cache):
         packages = os.pathsep.join(str(clone / name) for name in ("proto", "controller", "agent", "cli"))
         for name, value in {**upstream.environment, "FAIRLEAD_CACHE": str(cache), "PYTHONPATH": packages}.items():
             patch.setenv(name, value)
-        try:
-            result = run_lab_command("up", "--name", NAME, "--servers", "1", timeout=UP_TIMEOUT_SECONDS)
-            assert result.returncode == 0, result.stdout + result.stderr
-            yield FaultLab(Lab(NAME, 1))
-        finally:
-            run_lab_command("down", "--name", NAME, timeout=DOWN_TIMEOUT_SECONDS)
+        with run_lab(Lab("upstream", 1)) as cluster:
+            yield cluster
 
 
 def test_cluster_with_all_addons_runs_the_test_pod(lab):
     lab.wait_for_health()
     lab.kubectl("apply", "-f", str(ROOT / "nginx-test-pod.yaml"))
-    lab.kubectl("wait", "--for=condition=Ready", "-f", str(ROOT / "nginx-test-pod.yaml"), "--timeout=120s", timeout=130)
-    lab.kubectl("wait", "--for=condition=Available", "deployment", "--all", "-A", "--timeout=120s", timeout=130)
+    lab.kubectl("wait", "--for=condition=Ready", "-f", str(ROOT / "nginx-test-pod.yaml"), "--timeout=120s")
+    lab.kubectl("wait", "--for=condition=Available", "deployment", "--all", "-A", "--timeout=120s")
 
 
 def test_only_programs_without_an_upstream_release_were_compiled(lab, cache):
@@ -58,22 +50,24 @@ def test_only_programs_without_an_upstream_release_were_compiled(lab, cache):
 
 def test_components_run_upstream_artifacts(lab):
     def inspect(component, template):
-        return json.loads(lab.on_server(f"docker inspect --format '{{{{json {template}}}}}' fairlead-{component}"))
+        return json.loads(
+            lab.shell(lab.node, f"docker inspect --format '{{{{json {template}}}}}' fairlead-{component}")
+        )
 
     assert inspect("kubelet", ".Config.Labels")[NEEDS_GLIBC_LABEL] == "true"
     image = inspect("kube-apiserver", ".Image")
-    assert "/go-runner" in lab.on_server(f"docker image inspect --format '{{{{.Config.Entrypoint}}}}' {image}")
+    assert "/go-runner" in lab.shell(lab.node, f"docker image inspect --format '{{{{.Config.Entrypoint}}}}' {image}")
 
 
 def test_stand_ins_have_no_tools_that_only_source_builds_have(lab):
     for component in ("kube-proxy", "flannel"):
         script = "for name in nft conntrack socat bash; do command -v $name || true; done"
-        [program] = lab.on_server(f"docker exec fairlead-{component} sh -c '{script}'").split()
+        [program] = lab.shell(lab.node, f"docker exec fairlead-{component} sh -c '{script}'").split()
         assert program.endswith("/nft")
 
 
 def test_bundle_records_the_origin_of_each_image(lab, tmp_path):
-    created = lab.fairlead(
+    created = lab.run(
         "bundle",
         "create",
         "--kubernetes",
@@ -82,9 +76,8 @@ def test_bundle_records_the_origin_of_each_image(lab, tmp_path):
         str(tmp_path / "bundle.tar"),
         "--output",
         "json",
-        timeout=UP_TIMEOUT_SECONDS,
     )
     origins = {image["name"]: image["origin"] for image in json.loads(created)["images"]}
     assert [origins[name] for name in ("kube-proxy", "kubelet", "api-proxy")] == ["pulled", "downloaded", "built"]
     assert origins["containerd"] == "downloaded"
-    lab.fairlead("bundle", "verify", str(tmp_path / "bundle.tar"), timeout=UP_TIMEOUT_SECONDS)
+    lab.run("bundle", "verify", str(tmp_path / "bundle.tar"))

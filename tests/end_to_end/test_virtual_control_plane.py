@@ -1,22 +1,18 @@
 """A virtual machine with systemd, cgroup v2 and systemd-resolved is the control plane of a single-node cluster.
 
-FAIRLEAD_VM_DEBIAN selects Debian 12 or 13. Debian 12's Docker is too old, so that machine is upgraded to Docker 29.
-An emulated machine has a slower clock, so its components meet their default deadlines. Waits here follow that clock.
 The tests share one machine and run from the least to the most disruptive.
 """
 
 from __future__ import annotations
 
 import json
-import os
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Iterator
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
-from fairlead_testing.lab.bare_servers import run_bare_servers
+from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.control_plane_machine import (
+    NODE,
     PRIVATE_ADDRESS,
     PRIVATE_NAME,
     PUBLIC_ADDRESS,
@@ -25,12 +21,12 @@ from fairlead_testing.lab.control_plane_machine import (
     ControlPlaneMachine,
     run_control_plane_machine,
 )
+from fairlead_testing.lab.labs import run_bare_servers
 from fairlead_testing.lab.virtual_machine import build_deployment
+from fairlead_testing.lab.workloads import build_object, build_pvc, wait_for_value
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = pytest.mark.usefixtures("kvm")
 
-DEBIAN = os.environ.get("FAIRLEAD_VM_DEBIAN", "13")
-HAS_OLD_DOCKER = DEBIAN == "12"
 API_SERVICE_NAME, API_SERVICE_ADDRESS = "kubernetes.default.svc.cluster.local", "10.96.0.1"
 POD, VOLUME_DATA = "keeper", "written before the restarts"
 # These checks measure the speed of the machine that runs the tests, so their findings can be true there.
@@ -42,8 +38,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlaneMac
     """A joined server with Debian's Docker in its default configuration."""
     directory = tmp_path_factory.mktemp("machine")  # A socket path must be short.
     with (
-        run_bare_servers(f"debian{DEBIAN}", count=1) as fleet,
-        run_control_plane_machine(fleet, DEBIAN, directory) as server,
+        run_bare_servers(Lab("debian13", 1)) as fleet,
+        run_control_plane_machine(fleet, directory) as server,
     ):
         server.join()
         yield server
@@ -52,7 +48,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlaneMac
 @pytest.fixture(scope="module")
 def prepared_server(server: ControlPlaneMachine) -> ControlPlaneMachine:
     """The server after the remedies of its preflight findings."""
-    server.apply_remedies(upgrade_docker=HAS_OLD_DOCKER)
+    server.apply_remedies()
     return server
 
 
@@ -66,8 +62,6 @@ def cluster(prepared_server: ControlPlaneMachine) -> ControlPlaneMachine:
 @pytest.fixture(scope="module")
 def workload(cluster: ControlPlaneMachine) -> ControlPlaneMachine:
     """The cluster with a running pod that has written to its PersistentVolume."""
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
-    create_object(cluster, "PersistentVolumeClaim", POD, claim)
     container = {
         "name": "main",
         "image": "nginx",  # It has glibc's resolver, as most images do.
@@ -77,43 +71,19 @@ def workload(cluster: ControlPlaneMachine) -> ControlPlaneMachine:
     }
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": POD}}
     pod = {"containers": [container], "volumes": [volume], "terminationGracePeriodSeconds": 1}
-    apply_document(cluster, build_deployment(POD, pod))
-    write = f"echo {VOLUME_DATA} > /data/file && cat /data/file"
-    wait_for(cluster, "the pod writes to its volume", lambda: run_in_pod(cluster, write) == VOLUME_DATA)
+    cluster.fleet.kubectl.apply_objects(build_pvc(POD), build_deployment(POD, pod))
+    cluster.fleet.kubectl.run_when_started(f"deployment/{POD}", f"echo {VOLUME_DATA} > /data/file")
     return cluster
-
-
-def wait_for(
-    server: ControlPlaneMachine, description: str, check: Callable[[], object], timeout: float = STEP_TIMEOUT_SECONDS
-) -> None:
-    slowdown = server.machine.clock_slowdown
-    wait_until(check, description=description, timeout=timeout * slowdown, advice=server.describe, period=2 * slowdown)
-
-
-def create_object(server: ControlPlaneMachine, kind: str, name: str, spec: dict[str, Any]) -> None:
-    apply_document(server, {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
-
-
-def apply_document(server: ControlPlaneMachine, document: dict[str, Any]) -> None:
-    """Create a Kubernetes object, with retries because a new cluster rejects pods for a moment."""
-    text = json.dumps(document)
-    # Validation downloads the OpenAPI schema, which an emulated API server takes long to generate.
-    args = ("apply", "--server-side", "--validate=false", "--filename=-")
-    wait_for(server, f"the {document['kind']} is created", lambda: server.try_kubectl(*args, stdin=text).ok)
 
 
 def run_in_pod(server: ControlPlaneMachine, script: str) -> str:
     """Run a script in the pod and return its output, which is empty if the pod is not running."""
-    return server.try_kubectl("exec", f"deployment/{POD}", "--", "sh", "-c", script).output.strip()
+    return server.fleet.kubectl.try_run("exec", f"deployment/{POD}", "--", "sh", "-c", script).output.strip()
 
 
 def resolve_in_pod(server: ControlPlaneMachine, name: str) -> str:
     """Return the IPv4 address of a name in the pod, or an empty string."""
     return run_in_pod(server, f"getent ahostsv4 {name}").partition(" ")[0]
-
-
-def read_pod_field(server: ControlPlaneMachine, pod: str, path: str) -> str:
-    return server.try_kubectl("get", "pod", pod, f"--output=jsonpath={{{path}}}").output
 
 
 def run_new_pod(server: ControlPlaneMachine, name: str, script: str, memory: str = "64Mi") -> str:
@@ -125,48 +95,39 @@ def run_new_pod(server: ControlPlaneMachine, name: str, script: str, memory: str
         "command": ["sh", "-c", script],
         "resources": {"limits": {"memory": memory}},
     }
-    create_object(server, "Pod", name, {"containers": [container], "restartPolicy": "Never"})
-    path = ".status.containerStatuses[0].state.terminated.reason"
-    wait_for(server, f"pod {name} terminates", lambda: read_pod_field(server, name, path))
-    return read_pod_field(server, name, path)
+    pod = build_object("Pod", name, containers=[container], restartPolicy="Never")
+    server.fleet.kubectl("create", "-f", "-", stdin=json.dumps(pod))
+    return server.fleet.kubectl.read(f"pod/{name}", ".status.containerStatuses[0].state.terminated.reason")
 
 
 def wait_for_recovery(server: ControlPlaneMachine) -> None:
     """Wait until the pod resolves cluster names and the cluster is ready."""
-    wait_for(
-        server,
-        "the cluster has recovered",
-        lambda: resolve_in_pod(server, API_SERVICE_NAME) == API_SERVICE_ADDRESS and server.is_cluster_ready(),
-    )
+    wait_for_value(lambda: resolve_in_pod(server, API_SERVICE_NAME), API_SERVICE_ADDRESS, STEP_TIMEOUT_SECONDS)
+    server.fleet.wait_until_ready()
 
 
-def list_findings(server: ControlPlaneMachine) -> dict[str, Any]:
-    """Return the preflight findings that do not depend on the machine that runs the tests."""
-    ignored = SPEED_CHECKS | server.expected_findings
-    return {check: finding for check, finding in server.check_node().items() if check not in ignored}
+def list_findings(server: ControlPlaneMachine) -> set[str]:
+    """Return the failed preflight checks that do not depend on the machine that runs the tests."""
+    return server.fleet.findings(NODE).keys() - SPEED_CHECKS
 
 
 def test_server_has_systemd_cgroup_v2_and_resolved(server: ControlPlaneMachine) -> None:
     shell = server.machine.shell
-    assert shell(". /etc/os-release; echo $VERSION_ID").strip() == DEBIAN
     assert shell("docker info --format '{{.CgroupDriver}} {{.CgroupVersion}}'").strip() == "systemd 2"
     assert shell("grep ^nameserver /etc/resolv.conf").split() == ["nameserver", "127.0.0.53"]
     assert shell(f"getent ahostsv4 {PRIVATE_NAME}").split()[0] == PRIVATE_ADDRESS
 
 
 def test_preflight_reports_only_what_a_default_installation_is_missing(server: ControlPlaneMachine) -> None:
-    findings = list_findings(server)
-    expected = {"inotify", "live-restore", "logging-driver", "docker" if HAS_OLD_DOCKER else "open-files"}
-    assert set(findings) == expected, findings
-    assert ("20.10" in json.dumps(findings)) == HAS_OLD_DOCKER
+    assert list_findings(server) == {"inotify", "live-restore", "logging-driver", "open-files"}
 
 
 def test_remedies_resolve_the_preflight_findings(prepared_server: ControlPlaneMachine) -> None:
-    assert prepared_server.check_node().keys() - SPEED_CHECKS == prepared_server.expected_findings
+    assert list_findings(prepared_server) == set()
 
 
 def test_cluster_becomes_ready(cluster: ControlPlaneMachine) -> None:
-    wait_for(cluster, "the cluster is ready", cluster.is_cluster_ready)
+    assert cluster.fleet.get_cluster()["state"] == "ready"
     assert cluster.list_crashed_components() == []
 
 
@@ -180,7 +141,7 @@ def test_pod_writes_to_a_volume_on_the_server(workload: ControlPlaneMachine) -> 
     ids=["cluster", "global-server", "per-link-domain"],
 )
 def test_pod_resolves_names(workload: ControlPlaneMachine, name: str, address: str) -> None:
-    wait_for(workload, f"the pod resolves {name}", lambda: resolve_in_pod(workload, name) == address, timeout=60)
+    assert resolve_in_pod(workload, name) == address
 
 
 def test_pod_that_exceeds_its_memory_limit_is_oom_killed(cluster: ControlPlaneMachine) -> None:
@@ -196,7 +157,7 @@ def test_nft_of_the_server_works_next_to_kube_proxy(cluster: ControlPlaneMachine
 
 
 def test_preflight_has_no_findings_on_a_running_node(workload: ControlPlaneMachine) -> None:
-    assert list_findings(workload) == {}
+    assert list_findings(workload) == set()
 
 
 def test_docker_restart_keeps_the_pod_running(workload: ControlPlaneMachine) -> None:

@@ -1,8 +1,7 @@
 """Two Debian virtual machines encrypt their pod traffic with the kernel's WireGuard.
 
 The machines are unmodified worker nodes. To save CPU time, a lab server runs the control plane, with WireGuard in user
-space. Emulated machines have a slower clock, so the control plane waits longer for their heartbeats.
-The tests run in order, and the last one removes a node.
+space. The tests run in order, and the last one removes a node.
 """
 
 from contextlib import ExitStack
@@ -12,38 +11,26 @@ from ipaddress import IPv4Interface
 import pytest
 
 from fairlead_cli.lab import network
+from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import userspace_flannel
-from fairlead_testing.lab.bare_servers import run_bare_servers
 from fairlead_testing.lab.data_disks import ensure_image_disk
 from fairlead_testing.lab.debian_disk import WITH_WIREGUARD_TOOLS
 from fairlead_testing.lab.dns_server import start_dns_server
-from fairlead_testing.lab.encrypted_cluster import EncryptedCluster
-from fairlead_testing.lab.virtual_machine import (
-    RELAXED_LEADER_ELECTION,
-    get_machine_address,
-    prepare_server_boot,
-    run_virtual_machine,
-    slow_clock_if_emulated,
-)
+from fairlead_testing.lab.encrypted_cluster import EncryptedCluster, enable_wireguard
+from fairlead_testing.lab.labs import run_bare_servers
+from fairlead_testing.lab.virtual_machine import get_machine_address, prepare_server_boot, run_virtual_machine
+from fairlead_testing.lab.workloads import eventually
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = pytest.mark.usefixtures("kvm")
 
 CONTROL_PLANE, FIRST, SECOND = "tunnel-1", "metal-1", "metal-2"
 RECIPES = (
     *("agent", "api-proxy", "busybox", "coredns", "cri-dockerd", "flannel", "kube-proxy", "kubelet"),
     *("network-policies", "pause"),
 )
-SPEC = {
-    "controlPlane": {"nodes": [CONTROL_PLANE], "count": None},
-    "addons": {"localStorage": False},
-    "components": {
-        "kube-controller-manager": {"args": {**RELAXED_LEADER_ELECTION, "node-monitor-grace-period": "1h"}},
-        "kube-scheduler": {"args": RELAXED_LEADER_ELECTION},
-    },
-}
-# Emulation needs minutes to compile AppArmor's profiles, and to restart Docker for a new disk or network.
+SPEC = {"controlPlane": {"nodes": [CONTROL_PLANE], "count": None}, "addons": {"localStorage": False}}
 KERNEL_OPTIONS = (
-    "apparmor=0 systemd.hostname={node} systemd.mount-extra=/dev/vdb:/var/lib/docker:ext4 systemd.show_status=no "
+    "systemd.hostname={node} systemd.mount-extra=/dev/vdb:/var/lib/docker:ext4 systemd.show_status=no "
     "systemd.mask=systemd-networkd-wait-online.service"
 )
 SETUP_SCRIPT = """
@@ -61,7 +48,7 @@ def start_workers(fleet, stack, create_directory):
     boot = replace(prepare_server_boot(WITH_WIREGUARD_TOOLS, ensure_image_disk(RECIPES)), cpus=1, memory="2G")
     machines = {}
     for index, node in enumerate((FIRST, SECOND)):
-        named = slow_clock_if_emulated(replace(boot, kernel=KERNEL_OPTIONS.format(node=node)))
+        named = replace(boot, kernel=KERNEL_OPTIONS.format(node=node))
         machines[node] = stack.enter_context(
             run_virtual_machine(create_directory(node), fleet.lab.bridge, named, index)
         )
@@ -75,14 +62,15 @@ def start_workers(fleet, stack, create_directory):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with ExitStack() as stack:
-        fleet = stack.enter_context(run_bare_servers("tunnel", count=1))
+        fleet = stack.enter_context(run_bare_servers(Lab("tunnel", 1)))
         userspace_flannel.install(CONTROL_PLANE)
         fleet.join()
-        cluster = EncryptedCluster(fleet, start_workers(fleet, stack, tmp_path_factory.mktemp))
+        cluster = EncryptedCluster(fleet, fleet.kubectl, start_workers(fleet, stack, tmp_path_factory.mktemp))
         for node in cluster.machines:
-            cluster.shell(node, fleet.json("token", "create", "--cluster", fleet.lab.name)["command"])
-        cluster.wait(lambda: all(map(fleet.is_agent_connected, cluster.machines)), "the machines have joined")
-        cluster.apply(SPEC)
+            cluster.shell(node, fleet.json("token", "create", "--cluster", fleet.name)["command"])
+        eventually(lambda: all(map(fleet.is_agent_connected, cluster.machines)), "the machines have joined")
+        enable_wireguard(fleet, **SPEC)
+        fleet.apply("--yes")
         cluster.start_pods(CONTROL_PLANE, FIRST, SECOND)
         yield cluster
 
@@ -116,7 +104,7 @@ def test_interface_outlasts_flannel_and_traffic_resumes_after_a_restart(cluster)
     read_index = "cat /sys/class/net/flannel-wg/ifindex"
     before, after = cluster.shell(SECOND, f"{read_index}; docker stop fairlead-flannel >&2; {read_index}").split()
     assert before == after
-    cluster.wait(lambda: cluster.shell(SECOND, f"{read_index} || true").strip() not in ("", before), "flannel starts")
+    eventually(lambda: cluster.shell(SECOND, f"{read_index} || true").strip() not in ("", before), "flannel starts")
     cluster.wait_for_traffic(FIRST, SECOND)
 
 

@@ -5,10 +5,11 @@ The lab servers run WireGuard in user space. test_virtual_wireguard.py tests the
 
 import pytest
 
+from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import userspace_flannel
-from fairlead_testing.lab.bare_servers import run_bare_servers
-from fairlead_testing.lab.encrypted_cluster import EncryptedCluster
-from fairlead_testing.lab.workloads import build_ingress, fetch_page
+from fairlead_testing.lab.encrypted_cluster import EncryptedCluster, enable_wireguard
+from fairlead_testing.lab.labs import run_bare_servers
+from fairlead_testing.lab.workloads import build_ingress, eventually, fetch_page
 from fairlead_wire.protocol.cni import WIREGUARD_KEY
 
 pytestmark = pytest.mark.timeout(900)
@@ -23,12 +24,13 @@ SPEC = {
 
 @pytest.fixture(scope="module")
 def cluster():
-    with run_bare_servers(NAME, count=4, is_dual_stack=True) as fleet:
+    with run_bare_servers(Lab(NAME, 4), is_dual_stack=True) as fleet:
         for node in fleet.nodes:
             userspace_flannel.install(node)
         fleet.join(CONTROL_PLANE, WORKER, REMOVED)
-        cluster = EncryptedCluster(fleet)
-        cluster.apply(SPEC)
+        enable_wireguard(fleet, **SPEC)
+        fleet.apply()
+        cluster = EncryptedCluster(fleet, fleet.kubectl)
         cluster.start_pods(CONTROL_PLANE, WORKER, REMOVED)
         yield cluster
 
@@ -45,7 +47,7 @@ def test_node_port_and_ingress_traffic_is_encrypted(cluster):
     cluster.verify_node_port(WORKER, REMOVED)
     cluster.create(build_ingress("web", {"web": "web"}))
     address = cluster.fleet.address(WORKER)
-    cluster.wait(lambda: fetch_page(address, "web"), "the Ingress responds")
+    eventually(lambda: fetch_page(address, "web"), "the Ingress responds")
     cluster.verify_encrypted(lambda: cluster.fetch_from_host(WORKER, address))
 
 
@@ -77,12 +79,12 @@ def test_restore_brings_back_neither_a_rotated_key_nor_a_removed_node(cluster):
     cluster.shell(WORKER, f"rm {WIREGUARD_KEY}")
     cluster.verify_removal(REMOVED, CONTROL_PLANE)
     cluster.fleet.join(SPARE)
-    cluster.apply(SPEC)
+    cluster.fleet.apply("--yes")
     assert cluster.read(f"node/{SPARE}", ".spec.podCIDR") == pod_cidr
-    cluster.wait(has_working_peers, "the new keys are in use")
+    eventually(has_working_peers, "the new keys are in use")
 
-    cluster.fairlead("snapshot", "restore", snapshot, "--yes", NAME)
-    cluster.wait(has_working_peers, "the new keys are in use again")
+    cluster.fleet.run("snapshot", "restore", snapshot, "--yes", NAME)
+    eventually(has_working_peers, "the new keys are in use again")
     cluster.start_pods(SPARE)
     for client, server in ((CONTROL_PLANE, WORKER), (CONTROL_PLANE, SPARE), (WORKER, SPARE)):
         cluster.wait_for_traffic(client, server)

@@ -18,7 +18,7 @@ from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.upgrade.upgrade_lab import NEW, OLD
+from fairlead_testing.lab.minor_upgrade import NEW, OLD
 
 LAB_NAME = "bench-peer"
 CREATION_REPEATS = 3

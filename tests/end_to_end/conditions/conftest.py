@@ -6,18 +6,20 @@ from collections.abc import Iterator
 
 import pytest
 
-from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
+from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import run_bare_servers
 
 
 @pytest.fixture(scope="session")
-def conditions_lab() -> Iterator[BareServers]:
+def conditions_lab() -> Iterator[LabCluster]:
     """The running servers, removed at the end of the session."""
-    with run_bare_servers("conditions") as lab_servers:
+    with run_bare_servers(Lab("conditions", 2)) as lab_servers:
         yield lab_servers
 
 
 @pytest.fixture
-def servers(conditions_lab: BareServers) -> Iterator[BareServers]:
+def servers(conditions_lab: LabCluster) -> Iterator[LabCluster]:
     """The servers, with any cluster deleted before and after the test."""
     conditions_lab.delete_cluster()
     yield conditions_lab

@@ -7,7 +7,9 @@ import subprocess
 
 import pytest
 
-from fairlead_testing.lab.bare_servers import BareServers, HostCondition
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.host_conditions import HostCondition, verify_condition
+from fairlead_testing.lab.node_pods import run_in_node_pod, run_node_pods
 
 INSTALL = "apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends"
 VPN = "ip route add 10.0.0.0/8 dev eth0 table 52 && ip rule add pref 5270 lookup 52"
@@ -35,25 +37,25 @@ CREATE_FILE_SCRIPT = f"head -c {FILE_BYTES} /dev/zero > /usr/share/nginx/html/bi
 FETCH_SCRIPT = "exec 3<>/dev/tcp/{host}/80; printf 'GET /big HTTP/1.0\\r\\n\\r\\n' >&3; timeout 5 cat <&3 | wc -c"
 
 
-def test_pods_work_with_vpn_routes_and_a_final_reject_rule(servers: BareServers) -> None:
-    servers.verify_condition(HostCondition("a VPN, and iptables as Red Hat has it", f"{VPN}\n{REJECT_RULE}"))
+def test_pods_work_with_vpn_routes_and_a_final_reject_rule(servers: LabCluster) -> None:
+    verify_condition(servers, HostCondition("a VPN, and iptables as Red Hat has it", f"{VPN}\n{REJECT_RULE}"))
 
 
-def test_ufw_is_reported_and_the_suggested_command_fixes_it(servers: BareServers) -> None:
-    servers.verify_condition(HostCondition("ufw", UFW, check="firewall"))
+def test_ufw_is_reported_and_the_suggested_command_fixes_it(servers: LabCluster) -> None:
+    verify_condition(servers, HostCondition("ufw", UFW, check="firewall"))
 
 
 @pytest.mark.parametrize("script", [FIREWALLD, CUSTOM_NFTABLES], ids=["firewalld", "own"])
-def test_rejecting_table_is_reported_and_the_suggested_command_fixes_it(servers: BareServers, script: str) -> None:
-    servers.verify_condition(HostCondition("a table that rejects", script, check="firewall"))
+def test_rejecting_table_is_reported_and_the_suggested_command_fixes_it(servers: LabCluster, script: str) -> None:
+    verify_condition(servers, HostCondition("a table that rejects", script, check="firewall"))
 
 
-def test_pods_work_with_iptables_legacy_drop_policy(servers: BareServers) -> None:
+def test_pods_work_with_iptables_legacy_drop_policy(servers: LabCluster) -> None:
     for node in servers.nodes:
         servers.shell(node, "update-alternatives --set iptables /usr/sbin/iptables-legacy")
     try:
-        servers.verify_condition(
-            HostCondition("iptables-legacy", "iptables-legacy -S FORWARD | grep -e '-P FORWARD DROP'")
+        verify_condition(
+            servers, HostCondition("iptables-legacy", "iptables-legacy -S FORWARD | grep -e '-P FORWARD DROP'")
         )
     finally:
         for node in servers.nodes:
@@ -61,19 +63,18 @@ def test_pods_work_with_iptables_legacy_drop_policy(servers: BareServers) -> Non
 
 
 @pytest.mark.parametrize("mtu", [1400, 9000])
-def test_pod_mtu_follows_the_node_interface_mtu(servers: BareServers, mtu: int) -> None:
+def test_pod_mtu_follows_the_node_interface_mtu(servers: LabCluster, mtu: int) -> None:
     servers.boot()
     set_bridge_mtu(servers.lab.bridge, max(mtu, 1500))
     for node in servers.nodes:
         servers.shell(node, f"ip link set eth0 mtu {mtu}")
     servers.join()
-    result = servers.apply()
-    assert result.ok, result.output + result.errors
+    servers.apply()
     first, second = servers.nodes
-    with servers.pods() as addresses:
-        assert servers.run_in_node_pod(first, "cat /sys/class/net/eth0/mtu").strip() == str(mtu - 50)
-        servers.run_in_node_pod(second, CREATE_FILE_SCRIPT)
-        assert int(servers.run_in_node_pod(first, FETCH_SCRIPT.format(host=addresses[second])) or 0) > FILE_BYTES
+    with run_node_pods(servers) as addresses:
+        assert run_in_node_pod(servers, first, "cat /sys/class/net/eth0/mtu").strip() == str(mtu - 50)
+        run_in_node_pod(servers, second, CREATE_FILE_SCRIPT)
+        assert int(run_in_node_pod(servers, first, FETCH_SCRIPT.format(host=addresses[second])) or 0) > FILE_BYTES
 
 
 def set_bridge_mtu(bridge: str, mtu: int) -> None:

@@ -4,21 +4,19 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import install
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.walkthrough import wait_for_service_account
 from fairlead_controller.dispatch.admission import MAX_HOSTNAME_LENGTH
-from fairlead_testing.lab.bare_servers import BareServers
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.node_pods import find_broken_connections, run_in_node_pod, run_node_pods
+from fairlead_testing.lab.workloads import eventually
 
-UPDATE_TIMEOUT_SECONDS = 60.0
-RECOVERY_TIMEOUT_SECONDS = 180.0
 DUPLICATE_ADDRESS, SITE = "10.0.2.15", "www.example.com"
 SAVE_IDENTITY_SCRIPT = """\
 docker rm --force fairlead-agent 2>/dev/null || true
@@ -65,20 +63,19 @@ LOG_SIZE_SCRIPT = "cat $(docker inspect --format '{{.LogPath}}' $(docker ps -aqf
 
 
 @pytest.fixture(scope="module")
-def cluster(conditions_lab: BareServers) -> Iterator[BareServers]:
+def cluster(conditions_lab: LabCluster) -> Iterator[LabCluster]:
     """The servers in one running cluster, shared by the tests of changes to a running node."""
     servers = conditions_lab
     servers.delete_cluster()
     servers.boot()
     servers.join()
-    result = servers.apply()
-    assert result.ok, result.output + result.errors
+    servers.apply()
     yield servers
     servers.delete_cluster()
     servers.boot()
 
 
-def test_long_hostname_is_rejected_and_token_works_with_an_uppercase_one(servers: BareServers) -> None:
+def test_long_hostname_is_rejected_and_token_works_with_an_uppercase_one(servers: LabCluster) -> None:
     """The server gets a temporary identity, because its enrolled node is never forgotten."""
     server = servers.nodes[1]
     join_command = servers.json("token", "create", "--cluster", "elsewhere")["command"]
@@ -86,42 +83,41 @@ def test_long_hostname_is_rejected_and_token_works_with_an_uppercase_one(servers
     servers.shell(server, f"{SAVE_IDENTITY_SCRIPT}hostname {long_name}\n{join_command}\n")
     try:
         refused = f"'{long_name}' is not a valid"
-        wait_for(
+        eventually(
             lambda: refused in servers.shell(server, "docker logs fairlead-agent 2>&1"),
             "the agent logs the invalid hostname",
         )
         [remove] = re.findall(r"`(docker rm [^`]*)`", servers.shell(server, "docker logs fairlead-agent 2>&1"))
         servers.shell(server, f"hostname Web-09\n{remove}\n{join_command}\n")
-        wait_for(lambda: "web-09" in install.list_connected_nodes(servers.lab), "the server joins with its new name")
+        eventually(lambda: "web-09" in install.list_connected_nodes(servers.lab), "the server joins with its new name")
     finally:
         servers.shell(server, f"{RESTORE_IDENTITY_SCRIPT}hostname {server}\n")
-        wait_for(
+        eventually(
             lambda: "web-09" not in install.list_connected_nodes(servers.lab), "the temporary node is disconnected"
         )
 
 
-def test_duplicate_node_address_is_fixed_with_the_address_option(servers: BareServers) -> None:
+def test_duplicate_node_address_is_fixed_with_the_address_option(servers: LabCluster) -> None:
     """Vagrant and VirtualBox assign the same IP address to every machine."""
     servers.boot()
     for server in servers.nodes:
         servers.shell(server, f"ip address add {DUPLICATE_ADDRESS}/24 dev eth0")
     servers.join(options=f"--address {DUPLICATE_ADDRESS}")
-    refused = servers.apply()
+    refused = servers.try_apply()
     assert not refused.ok
     assert re.search(rf"\[address\] .*same .*{re.escape(DUPLICATE_ADDRESS)}", refused.errors), refused.errors
     assert servers.json("cluster", "ls") == []
     for server in servers.nodes:
         servers.join(server, options=f"--address {servers.address(server)}")
-    wait_for(lambda: "address" not in servers.findings(), "the controller has the new IP addresses")
-    result = servers.apply()
-    assert result.ok, result.output + result.errors
-    assert servers.find_broken_connections() == []
+    eventually(lambda: "address" not in servers.findings(), "the controller has the new IP addresses")
+    servers.apply()
+    assert find_broken_connections(servers) == []
 
 
-def test_dual_stack_controller_records_the_node_ipv4_address(servers: BareServers) -> None:
+def test_dual_stack_controller_records_the_node_ipv4_address(servers: LabCluster) -> None:
     server = servers.nodes[1]
     servers.boot(server)
-    join_command = servers.json("token", "create", "--cluster", servers.lab.name)["command"]
+    join_command = servers.json("token", "create", "--cluster", servers.name)["command"]
     host = re.findall(r"--controller (\S+):\d+$", join_command)[0]
     servers.shell(
         server,
@@ -131,11 +127,11 @@ def test_dual_stack_controller_records_the_node_ipv4_address(servers: BareServer
         "docker rm --force fairlead-agent 2>/dev/null || "
         f"true\n{join_command.replace(f'{host}:', 'fleet.example.com:')}\n",
     )
-    wait_for(lambda: servers.is_agent_connected(server), "the agent is connected")
+    eventually(lambda: servers.is_agent_connected(server), "the agent is connected")
     assert get_node_address(servers, server) == servers.address(server)
 
 
-def test_pods_use_the_new_resolvers_of_their_node(cluster: BareServers) -> None:
+def test_pods_use_the_new_resolvers_of_their_node(cluster: LabCluster) -> None:
     """The node uses one resolver, then one with a wildcard domain, and finally its own CoreDNS.
 
     Pods follow each change automatically, and no container is recreated.
@@ -147,26 +143,26 @@ def test_pods_use_the_new_resolvers_of_their_node(cluster: BareServers) -> None:
     cluster.shell(first, START_RESOLVER_SCRIPT.format(name="other", at=second_resolver, answer="192.0.2.2"))
     list_containers = "docker ps --no-trunc --quiet --filter label=fairlead.component | sort"
     before = cluster.shell(server, list_containers)
-    with cluster.pods():
+    with run_node_pods(cluster):
         set_resolver(cluster, server, first_resolver)
         wait_for_resolution(cluster, server, "192.0.2.1")
         set_resolver(cluster, server, second_resolver, "search wild.example")
         cluster.shell(first, "docker stop one")
         wait_for_resolution(cluster, server, "192.0.2.2")
-    wait_for(lambda: "search-domains" in cluster.findings(server), "the wildcard domain is reported")
-    with cluster.pods():
+    eventually(lambda: "search-domains" in cluster.findings(server), "the wildcard domain is reported")
+    with run_node_pods(cluster):
         wait_for_resolution(cluster, server, "192.0.2.66")
     set_resolver(cluster, server, second_resolver)
-    wait_for(
+    eventually(
         lambda: "wild.example" not in cluster.shell(server, "cat /etc/kubernetes/kubelet/resolv.conf"),
         "the search domain is removed",
     )
     assert "search-domains" not in cluster.findings(server)
-    with cluster.pods():
+    with run_node_pods(cluster):
         wait_for_resolution(cluster, server, "192.0.2.2")
         for coredns_address in (cluster.address(server), "10.96.0.10"):
             set_resolver(cluster, server, coredns_address)
-            wait_for(
+            eventually(
                 lambda: "192.0.2.2" in cluster.shell(server, f"getent hosts {SITE}"),
                 "the server resolves names through its CoreDNS",
             )
@@ -176,11 +172,11 @@ def test_pods_use_the_new_resolvers_of_their_node(cluster: BareServers) -> None:
     cluster.shell(first, "docker rm --force one other")
 
 
-def test_recommended_log_limit_bounds_a_gigabyte_of_pod_logs(cluster: BareServers) -> None:
+def test_recommended_log_limit_bounds_a_gigabyte_of_pod_logs(cluster: LabCluster) -> None:
     server = cluster.nodes[1]
     assert '"log-opts": {"max-size": "50m", "max-file": "3"}' in cluster.findings(server)["logging-driver"]
     cluster.shell(server, LIMIT_LOGS_SCRIPT)
-    wait_for(lambda: "logging-driver" not in cluster.findings(server), "the logging-driver check passes")
+    eventually(lambda: "logging-driver" not in cluster.findings(server), "the logging-driver check passes")
     overrides = json.dumps({"spec": {"nodeName": server}})
     args = [
         "run",
@@ -193,54 +189,45 @@ def test_recommended_log_limit_bounds_a_gigabyte_of_pod_logs(cluster: BareServer
         "sh",
         "-c",
     ]
-    wait_for_service_account(cluster.kubectl)
+    cluster.kubectl.wait_for_service_account()
     cluster.kubectl(*args, PRINT_GIGABYTE_SCRIPT)
     phase = partial(cluster.kubectl, "get", "pod", "loud", "-o=jsonpath={.status.phase}")
-    wait_until(lambda: phase() == "Succeeded", description="the pod has completed", timeout=RECOVERY_TIMEOUT_SECONDS,
-          advice=lambda: cluster.kubectl("describe", "pod", "loud"), period=2.0)  # fmt: skip
+    eventually(lambda: phase() == "Succeeded", "the pod has completed")
     assert 10_000_000 < int(cluster.shell(server, LOG_SIZE_SCRIPT)) < 160_000_000
     assert cluster.kubectl("logs", "loud", "--tail", "1").startswith("x")
-    cluster.kubectl("delete", "pod", "loud", timeout=60)
+    cluster.kubectl("delete", "pod", "loud")
 
 
-def test_worker_recovers_automatically_from_an_address_change(cluster: BareServers) -> None:
+def test_worker_recovers_automatically_from_an_address_change(cluster: LabCluster) -> None:
     server = cluster.nodes[1]
     with change_address(cluster, server, 42) as address:
-        wait_for(
-            lambda: get_node_address(cluster, server) == address,
-            "the node has its new IP address",
-            RECOVERY_TIMEOUT_SECONDS,
-        )
-        wait_for_cluster_state(cluster, "ready")
-        assert cluster.find_broken_connections() == []
-    wait_for(
-        lambda: get_node_address(cluster, server) == cluster.address(server),
-        "the node has its original IP address",
-        RECOVERY_TIMEOUT_SECONDS,
+        eventually(lambda: get_node_address(cluster, server) == address, "the node has its new IP address")
+        cluster.wait_until_ready()
+        assert find_broken_connections(cluster) == []
+    eventually(
+        lambda: get_node_address(cluster, server) == cluster.address(server), "the node has its original IP address"
     )
 
 
-def test_control_plane_address_change_is_reported_with_a_remedy(cluster: BareServers) -> None:
+def test_control_plane_address_change_is_reported_with_a_remedy(cluster: LabCluster) -> None:
     server = cluster.nodes[0]
     with change_address(cluster, server, 41) as address:
-        wait_for(lambda: "address" in cluster.findings(server), "the address check fails", RECOVERY_TIMEOUT_SECONDS)
-        wait_for_cluster_state(cluster, "degraded")
-        concerns = cluster.json("status")["clusters"][0]["concerns"]
+        eventually(lambda: "address" in cluster.findings(server), "the address check fails")
+        eventually(lambda: cluster.get_cluster()["state"] == "degraded", "the cluster is degraded")
+        concerns = cluster.get_cluster()["concerns"]
         reasons = [concern["reason"] for concern in concerns if concern["nodes"] == [server]]
         assert any(cluster.address(server) in reason for reason in reasons), concerns
         remedy = cluster.findings(server)["address"]
         assert address not in remedy
         cluster.shell(server, re.findall(r"`(ip address add [^`]*)`", remedy)[0])
-        wait_for_cluster_state(cluster, "ready")
-        wait_for(
-            lambda: cluster.kubectl.try_run("get", "nodes").ok, "the API server responds", RECOVERY_TIMEOUT_SECONDS
-        )
+        cluster.wait_until_ready()
+        eventually(lambda: cluster.kubectl.try_run("get", "nodes").ok, "the API server responds")
         assert "address" not in cluster.findings(server)
-        assert cluster.find_broken_connections() == []
+        assert find_broken_connections(cluster) == []
 
 
 @contextmanager
-def change_address(servers: BareServers, server: str, last_octet: int) -> Iterator[str]:
+def change_address(servers: LabCluster, server: str, last_octet: int) -> Iterator[str]:
     """Reboot a server with another IP address in its subnet, as DHCP can cause, and restore the address on exit."""
     original = servers.address(server)
     changed = f"{original.rpartition('.')[0]}.{last_octet}"
@@ -251,33 +238,24 @@ def change_address(servers: BareServers, server: str, last_octet: int) -> Iterat
         reboot_with_address(servers, server, original)
 
 
-def reboot_with_address(servers: BareServers, server: str, address: str) -> None:
+def reboot_with_address(servers: LabCluster, server: str, address: str) -> None:
     docker.run("network", "disconnect", servers.lab.network, server)
     docker.run("network", "connect", "--ip", address, servers.lab.network, server)
     servers.boot(server)
 
 
-def set_resolver(servers: BareServers, server: str, resolver: str, *extra_lines: str) -> None:
+def set_resolver(servers: LabCluster, server: str, resolver: str, *extra_lines: str) -> None:
     """Replace the server's /etc/resolv.conf with one that uses this resolver."""
     servers.shell(
         server, "cat > /etc/resolv.conf <<'X'\n" + "\n".join([*extra_lines, f"nameserver {resolver}", "X", ""])
     )
 
 
-def wait_for_resolution(servers: BareServers, server: str, address: str) -> None:
+def wait_for_resolution(servers: LabCluster, server: str, address: str) -> None:
     """Wait until `SITE` resolves to this address in the server's pod."""
-    resolve = partial(servers.run_in_node_pod, server, f"getent ahostsv4 {SITE}")
-    wait_for(lambda: resolve().startswith(f"{address} "), f"{SITE} is {address} for pods of {server}")
+    resolve = partial(run_in_node_pod, servers, server, f"getent ahostsv4 {SITE}")
+    eventually(lambda: resolve().startswith(f"{address} "), f"{SITE} is {address} for pods of {server}")
 
 
-def get_node_address(servers: BareServers, server: str) -> str:
+def get_node_address(servers: LabCluster, server: str) -> str:
     return next(str(node["address"]) for node in servers.json("node", "ls") if install.get_node_name(node) == server)
-
-
-def wait_for_cluster_state(servers: BareServers, state: str) -> None:
-    wait_until(lambda: servers.json("status")["clusters"][0]["state"] == state, description=f"the cluster is {state}",
-          timeout=RECOVERY_TIMEOUT_SECONDS, advice=lambda: servers.fairlead("status").output, period=1.0)  # fmt: skip
-
-
-def wait_for(condition: Callable[[], bool], description: str, seconds: float = UPDATE_TIMEOUT_SECONDS) -> None:
-    wait_until(condition, description=description, timeout=seconds, advice=lambda: "", period=1.0)

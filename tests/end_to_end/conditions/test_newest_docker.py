@@ -8,20 +8,23 @@ from functools import partial
 import pytest
 
 from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab.names import DockerVersion
-from fairlead_testing.lab.bare_servers import BOOT_TIMEOUT_SECONDS, BareServers, HostCondition, run_bare_servers
+from fairlead_cli.lab.names import DockerVersion, Lab
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.host_conditions import HostCondition, verify_condition
+from fairlead_testing.lab.labs import run_bare_servers
+from fairlead_testing.lab.node_pods import find_broken_connections
 
 LIST_COMPONENTS = "docker ps --no-trunc --filter label=fairlead.component --format '{{.Names}} {{.ID}}'"
 
 
 @pytest.fixture(scope="module")
-def newest() -> Iterator[BareServers]:
+def newest() -> Iterator[LabCluster]:
     """Two servers that run the newest Docker release."""
-    with run_bare_servers("newest", docker=DockerVersion.NEWEST) as bare_servers:
+    with run_bare_servers(Lab("newest", 2, docker=DockerVersion.NEWEST)) as bare_servers:
         yield bare_servers
 
 
-def get_component_ids(servers: BareServers) -> dict[str, dict[str, str]]:
+def get_component_ids(servers: LabCluster) -> dict[str, dict[str, str]]:
     """Return the ID of each running component container, by node and name. A node has none while Docker is down."""
     lines_by_node = {
         node: servers.shell(node, f"{LIST_COMPONENTS} 2>/dev/null || true").splitlines() for node in servers.nodes
@@ -29,14 +32,14 @@ def get_component_ids(servers: BareServers) -> dict[str, dict[str, str]]:
     return {node: dict(line.split() for line in lines) for node, lines in lines_by_node.items()}
 
 
-def test_pods_communicate_on_the_newest_docker(newest: BareServers) -> None:
-    newest.verify_condition(HostCondition("Docker 29", "docker info | grep -q io.containerd.snapshotter"))
+def test_pods_communicate_on_the_newest_docker(newest: LabCluster) -> None:
+    verify_condition(newest, HostCondition("Docker 29", "docker info | grep -q io.containerd.snapshotter"))
 
 
-def test_a_lost_component_comes_back_and_a_restart_of_docker_changes_nothing(newest: BareServers) -> None:
-    wait_for = partial(wait_until, timeout=BOOT_TIMEOUT_SECONDS, advice=lambda: str(get_component_ids(newest)))
+def test_a_lost_component_comes_back_and_a_restart_of_docker_changes_nothing(newest: LabCluster) -> None:
+    wait_for = partial(wait_until, timeout=60, advice=lambda: str(get_component_ids(newest)))
     newest.join()
-    assert newest.apply().ok
+    newest.apply()
     worker = newest.nodes[1]
     names = get_component_ids(newest)[worker].keys()
     newest.shell(worker, "docker rm -f fairlead-kube-proxy")
@@ -45,5 +48,5 @@ def test_a_lost_component_comes_back_and_a_restart_of_docker_changes_nothing(new
     for node in newest.nodes:
         newest.shell(node, "pkill -x dockerd")
     wait_for(lambda: get_component_ids(newest) == before, description="Docker has the same containers")
-    assert newest.find_broken_connections() == []
+    assert find_broken_connections(newest) == []
     newest.delete_cluster()

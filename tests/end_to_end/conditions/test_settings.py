@@ -13,17 +13,14 @@ from http.client import HTTPSConnection
 
 import yaml
 
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
-from fairlead_cli.lab.walkthrough import wait_for_service_account
-from fairlead_testing.lab.bare_servers import HTTP_GET_SCRIPT, NGINX_GREETING, BareServers
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.node_pods import HTTP_GET_SCRIPT, NGINX_GREETING, find_broken_connections, run_node_pods
+from fairlead_testing.lab.workloads import eventually, wait_for_value
 
-CIS_SETTINGS = """\
-  components:
-    kube-apiserver:
-      args: {enable-admission-plugins: AlwaysPullImages, anonymous-auth: "false"}
-"""
-LARGER_POD_CIDR = "  network: {pods: 10.244.0.0/15}\n"
+CIS_COMPONENTS = {
+    "kube-apiserver": {"args": {"enable-admission-plugins": "AlwaysPullImages", "anonymous-auth": "false"}}
+}
 LABEL = "node-restriction.kubernetes.io/team=a"
 EXTRA_SERVICE_CIDR = """\
 apiVersion: networking.k8s.io/v1
@@ -39,11 +36,10 @@ spec: {type: NodePort, clusterIP: 10.112.0.7, selector: {app: pages}, ports: [{p
 """
 
 
-def test_cluster_works_with_cis_hardening_settings(servers: BareServers) -> None:
+def test_cluster_works_with_cis_hardening_settings(servers: LabCluster) -> None:
     servers.join()
-    result = servers.apply(CIS_SETTINGS)
-    assert result.ok, result.output + result.errors
-    assert servers.find_broken_connections() == []
+    servers.apply(components=CIS_COMPONENTS)
+    assert find_broken_connections(servers) == []
     second = servers.nodes[1]
     as_node = (f"--as=system:node:{second}", "--as-group=system:nodes")
     refused = servers.kubectl.try_run(*as_node, "label", "node", second, LABEL)
@@ -51,26 +47,20 @@ def test_cluster_works_with_cis_hardening_settings(servers: BareServers) -> None
     assert [fetch_anonymous_status(servers, path) for path in ("/readyz", "/version", "/api")] == [200, 401, 401]
 
 
-def test_pod_and_service_cidrs_of_a_running_cluster_can_grow(servers: BareServers) -> None:
+def test_pod_and_service_cidrs_of_a_running_cluster_can_grow(servers: LabCluster) -> None:
     """Also checks that a NodePort is reachable on the second network interface."""
     servers.join()
-    assert servers.apply().ok
-    refused = servers.apply("  network: {nodePrefix: 25}\n")
+    servers.apply()
+    refused = servers.try_apply(network={"nodePrefix": 25})
     assert not refused.ok
     assert re.search(r"spec\.network\.nodePrefix.*/24\b", refused.errors + refused.output)
-    grown = servers.apply(LARGER_POD_CIDR)
-    assert grown.ok, grown.output + grown.errors
-    assert servers.find_broken_connections() == []
-    with servers.pods():
+    servers.apply(network={"pods": "10.244.0.0/15"})
+    assert find_broken_connections(servers) == []
+    with run_node_pods(servers):
         servers.kubectl("label", "pod", f"on-{servers.nodes[0]}", "app=pages")
         servers.kubectl("create", "-f", "-", stdin=EXTRA_SERVICE_CIDR)
         create = partial(servers.kubectl.try_run, "create", "-f", "-", stdin=SERVICE)
-        wait_until(
-            lambda: create().ok,
-            description="a Service gets an IP address from the new CIDR",
-            timeout=30,
-            advice=lambda: create().errors,
-        )
+        eventually(lambda: create().ok, "a Service gets an IP address from the new CIDR", 30)
         port = servers.kubectl("get", "service", "pages", "-o=jsonpath={.spec.ports[0].nodePort}")
         second_addresses = network.find_second_addresses(servers.lab)
         assert second_addresses is not None
@@ -80,20 +70,17 @@ def test_pod_and_service_cidrs_of_a_running_cluster_can_grow(servers: BareServer
         ]
         for host, target_port in targets:
             fetch = partial(fetch_page, servers, host, target_port)
-            wait_until(
-                partial(_serves_nginx, fetch), description=f"{host}:{target_port} responds", timeout=20, advice=fetch
-            )
+            eventually(partial(_serves_nginx, fetch), f"{host}:{target_port} responds", 20)
 
 
-def test_node_pod_limit_fits_its_pod_cidr(servers: BareServers) -> None:
+def test_node_pod_limit_fits_its_pod_cidr(servers: LabCluster) -> None:
     """With 16 addresses per node, an excess pod waits for scheduling and never for an IP address."""
     servers.join()
-    result = servers.apply("  network: {nodePrefix: 28}\n")
-    assert result.ok, result.output + result.errors
+    servers.apply(network={"nodePrefix": 28})
     worker = servers.nodes[1]
     allowed = int(servers.kubectl("get", "node", worker, "-o=jsonpath={.status.allocatable.pods}"))
     assert 8 <= allowed < 16
-    wait_for_service_account(servers.kubectl)
+    servers.kubectl.wait_for_service_account()
     list_worker_pods = partial(
         servers.kubectl, "get", "pods", "-A", f"--field-selector=spec.nodeName={worker}", "-o=name"
     )
@@ -101,14 +88,9 @@ def test_node_pod_limit_fits_its_pod_cidr(servers: BareServers) -> None:
     servers.kubectl("create", "-f", "-", stdin=json.dumps(build_deployment(worker, free_slots + 1)))
     phases = partial(servers.kubectl, "get", "pods", "-o=jsonpath={.items[*].status.phase}")
     expected = ["Pending", *["Running"] * free_slots]
-    wait_until(
-        lambda: sorted(phases().split()) == expected,
-        description="all pods but one are running",
-        timeout=180,
-        advice=phases,
-    )
+    wait_for_value(lambda: sorted(phases().split()), expected, 180)
     assert len(list_worker_pods().split()) == allowed
-    servers.kubectl("delete", "deployment", "many", "--timeout=60s", timeout=70)
+    servers.kubectl("delete", "deployment", "many", "--timeout=60s")
 
 
 def build_deployment(server: str, count: int) -> dict[str, object]:
@@ -131,7 +113,7 @@ def build_deployment(server: str, count: int) -> dict[str, object]:
     }
 
 
-def fetch_anonymous_status(servers: BareServers, path: str) -> int:
+def fetch_anonymous_status(servers: LabCluster, path: str) -> int:
     """Return the API server's HTTP status for a request without a certificate or token."""
     [cluster] = yaml.safe_load(servers.lab.kubeconfig.read_text("utf-8"))["clusters"]
     ca = base64.b64decode(cluster["cluster"]["certificate-authority-data"]).decode()
@@ -142,7 +124,7 @@ def fetch_anonymous_status(servers: BareServers, path: str) -> int:
         return connection.getresponse().status
 
 
-def fetch_page(servers: BareServers, host: str, port: str) -> str:
+def fetch_page(servers: LabCluster, host: str, port: str) -> str:
     """Return the HTTP response that the second server's host gets from this endpoint."""
     return servers.shell(
         servers.nodes[1], f"bash <<'END' || true\n{HTTP_GET_SCRIPT.format(host=host, port=port)}\nEND\n"

@@ -13,8 +13,8 @@ import yaml
 
 from fairlead_cli.shipped_files import ROOT
 from fairlead_controller.plan.desired.rendering import deep_merge
-from fairlead_testing.lab.fault_lab import FaultLab, Runs
-from fairlead_testing.lab.workloads import extend_spec
+from fairlead_testing.lab.cluster import LabCluster, Runs
+from fairlead_testing.lab.workloads import eventually
 
 DIRECTORY, STATE = "/etc/kubernetes/files/kube-apiserver", "/var/lib/fairlead"
 FILE_NAMES = {
@@ -38,43 +38,43 @@ def write_examples(directory: Path) -> dict[str, Any]:
     return components
 
 
-def test_files_are_used_rolled_back_and_deleted(lab: FaultLab, before: Runs) -> None:
+def test_files_are_used_rolled_back_and_deleted(lab: LabCluster, before: Runs) -> None:
     directory = lab.lab.directory / "spec"
-    spec = extend_spec(lab.spec, f"components: {json.dumps(write_examples(directory))}")
-    applied = lab.apply(spec)
-    assert applied.ok, applied.errors
-    assert lab.on_server(f"stat -c %a {DIRECTORY}/*").split() == ["600"] * len(FILE_NAMES)
+    components = write_examples(directory)
+    lab.apply(components=components)
+    assert lab.shell(lab.node, f"stat -c %a {DIRECTORY}/*").split() == ["600"] * len(FILE_NAMES)
     lab.kubectl("get", "clusterrole", "view")
-    lab.until(
-        lambda: lab.script_succeeds("grep -q RequestResponse /var/log/kubernetes/audit/audit.log"), "the policy applies"
+    eventually(
+        lambda: lab.try_shell(lab.node, "grep -q RequestResponse /var/log/kubernetes/audit/audit.log").ok,
+        "the policy applies",
     )
-    lab.fairlead("rehearse", "-f", str(directory / "changed.yaml"), timeout=300)
+    lab.run("rehearse", "-f", str(lab.write_spec(components=components)))
 
     working = lab.runs()["kube-apiserver"].id
     (directory / "event-limits.yaml").write_text("limits: many\n")
-    assert lab.apply(spec).code == 1
-    lab.until_runs(lambda runs: runs["kube-apiserver"].id == working, "the API server is rolled back")
-    assert "Namespace" in lab.on_server(f"cat {DIRECTORY}/event-limits.yaml")
+    assert lab.try_apply(components=components).code == 1
+    lab.wait_for_runs(lambda runs: runs["kube-apiserver"].id == working, "the API server is rolled back")
+    assert "Namespace" in lab.shell(lab.node, f"cat {DIRECTORY}/event-limits.yaml")
 
-    assert lab.apply(lab.spec).ok
-    lab.until(lambda: not lab.on_server(f"ls {DIRECTORY}").strip(), "the files are deleted")
+    lab.apply()
+    eventually(lambda: not lab.shell(lab.node, f"ls {DIRECTORY}").strip(), "the files are deleted")
 
 
-def test_journal_has_no_readable_secret_and_survives_the_loss_of_its_key(lab: FaultLab, before: Runs) -> None:
+def test_journal_has_no_readable_secret_and_survives_the_loss_of_its_key(lab: LabCluster, before: Runs) -> None:
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login"}}
     data = {"password": b64encode(PASSWORD.encode()).decode()}
     (lab.lab.directory / "spec" / "login.json").write_text(json.dumps(secret | {"data": data}))
-    assert lab.apply(f"{lab.spec}  manifests: [login.json]\n").ok
-    signing_key = lab.on_server("base64 -w0 /etc/kubernetes/pki/service-account/sa.key").strip()
-    journal = lab.on_server(f"cat {STATE}/journal.json")
+    lab.apply(manifests=["login.json"])
+    signing_key = lab.shell(lab.node, "base64 -w0 /etc/kubernetes/pki/service-account/sa.key").strip()
+    journal = lab.shell(lab.node, f"cat {STATE}/journal.json")
     assert not [value for value in (PASSWORD, data["password"], signing_key) if value in journal]
 
     last_event = lab.newest_event()
-    lab.on_server(f"docker stop fairlead-agent && rm {STATE}/journal.key")
+    lab.shell(lab.node, f"docker stop fairlead-agent && rm {STATE}/journal.key")
     lab.kubectl("delete", "secret", "login")
-    lab.on_server("docker start fairlead-agent")
+    lab.shell(lab.node, "docker start fairlead-agent")
     lab.wait_for_event("journal-key-lost", last_event)
-    lab.until(lambda: lab.kubectl.try_run("get", "secret", "login").ok, "the Secret is applied again")
-    assert lab.script_succeeds(f"test -s {STATE}/journal.key")
+    eventually(lambda: lab.kubectl.try_run("get", "secret", "login").ok, "the Secret is applied again")
+    assert lab.try_shell(lab.node, f"test -s {STATE}/journal.key").ok
     assert lab.wait_for_health() == before
-    assert lab.apply(lab.spec).ok
+    lab.apply()

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from fairlead_testing.lab.fault_lab import COMPONENTS, FaultLab, Runs, get_container_ids
+from fairlead_testing.lab.cluster import COMPONENTS, LabCluster, Runs, get_container_ids
 
 
 @pytest.mark.parametrize("component", sorted(COMPONENTS))
-def test_removed_component_is_recreated_once_and_reported(lab: FaultLab, before: Runs, component: str) -> None:
+def test_removed_component_is_recreated_once_and_reported(lab: LabCluster, before: Runs, component: str) -> None:
     last_event = lab.newest_event()
-    lab.on_server(f"docker rm -f fairlead-{component}")
-    after = lab.until_runs(lambda runs: runs[component].id != before[component].id, f"{component} is recreated")
+    lab.shell(lab.node, f"docker rm -f fairlead-{component}")
+    after = lab.wait_for_runs(lambda runs: runs[component].id != before[component].id, f"{component} is recreated")
     assert {name: container_id for name, container_id in get_container_ids(after).items() if name != component} == {
         name: container_id for name, container_id in get_container_ids(before).items() if name != component
     }

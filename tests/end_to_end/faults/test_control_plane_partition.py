@@ -12,13 +12,16 @@ from dataclasses import dataclass
 
 import pytest
 
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import network
+from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import paths, ports
-from fairlead_testing.lab.bare_servers import BareServers, run_bare_servers
 from fairlead_testing.lab.busy_client import TIMEOUT_SECONDS
-from fairlead_testing.lab.busy_cluster import PROXY, BusyClient, apply_control_plane, find_etcd_leader, wait_until_ready
+from fairlead_testing.lab.busy_cluster import PROXY, BusyClient
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.etcd_members import find_leader
+from fairlead_testing.lab.labs import run_bare_servers
 from fairlead_testing.lab.network_partition import isolate_nodes
+from fairlead_testing.lab.workloads import eventually
 
 MAX_WRITE_SECONDS = {"follower": 3.0, "leader": 8.0}
 """The maximum duration of a write including retries, by the etcd role of the failed node."""
@@ -33,7 +36,7 @@ WARMUP_SECONDS, PARTITION_SECONDS, RECOVERY_SECONDS = 6.0, 25.0, 12.0
 class HaCluster:
     """Three control plane nodes with a virtual IP, and one worker."""
 
-    servers: BareServers
+    servers: LabCluster
     address: str
 
     @property
@@ -59,10 +62,10 @@ def compute_write_limit(role: str, uses_proxy: bool, uses_moving_vip: bool, time
 
 @pytest.fixture(scope="module")
 def three() -> Iterator[HaCluster]:
-    with run_bare_servers("three", 4) as servers:
+    with run_bare_servers(Lab("three", 4)) as servers:
         servers.join()
         address = str(network.require_addresses(servers.lab).subnet[200])
-        apply_control_plane(servers, f"{{count: 3, address: {address}}}")
+        servers.apply(controlPlane={"count": 3, "address": address})
         servers.kubectl("create", "namespace", "busy")
         yield HaCluster(servers, address)
 
@@ -72,7 +75,7 @@ def test_vip_health_check_never_fails_for_a_ready_apiserver(three: HaCluster) ->
 
     Four checks run at once, because such failures occur under load.
     """
-    wait_until_ready(three.servers)
+    three.servers.wait_until_ready()
     health_check = f"apiserver-answers {ports.APISERVER} {paths.CLUSTER_CA} 2>/dev/null; echo $?"
     script = f"for asker in 1 2 3 4; do for turn in $(seq 25); do {health_check}; done & done; wait"
     codes = three.servers.shell(three.control_planes[0], f"docker exec fairlead-keepalived sh -c '{script}'")
@@ -81,15 +84,13 @@ def test_vip_health_check_never_fails_for_a_ready_apiserver(three: HaCluster) ->
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
 def test_api_stays_available_when_a_control_plane_node_fails_silently(three: HaCluster, role: str) -> None:
-    wait_until_ready(three.servers)
-    leader = find_etcd_leader(three.servers, three.control_planes)
+    three.servers.wait_until_ready()
+    leader = find_leader(*three.control_planes)
     followers = [node for node in three.control_planes if node != leader]
     if role == "follower" and three.has_vip(leader):  # The worst case is a follower that has the VIP.
         three.servers.shell(leader, "docker restart fairlead-keepalived")
-        wait_until(
-            lambda: any(map(three.has_vip, followers)), description="a follower has the VIP", timeout=60, advice=str
-        )
-        wait_until_ready(three.servers)
+        eventually(lambda: any(map(three.has_vip, followers)), "a follower has the VIP")
+        three.servers.wait_until_ready()
     holder = next(node for node in three.control_planes if three.has_vip(node))
     failed_node = leader if role == "leader" else holder
     healthy = [node for node in three.control_planes if node != failed_node]

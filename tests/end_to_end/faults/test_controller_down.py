@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from fairlead_testing.lab.fault_lab import FaultLab, Runs
+from fairlead_testing.lab.cluster import LabCluster, Runs
+from fairlead_testing.lab.controller_process import start_controller, stop_controller
 
 
-def test_events_during_the_outage_are_reported_afterward(lab: FaultLab, before: Runs) -> None:
+def test_events_during_the_outage_are_reported_afterward(lab: LabCluster, before: Runs) -> None:
     last_event, since = lab.newest_event(), lab.server_time()
-    lab.stop_controller()
+    stop_controller(lab.lab)
     try:
-        lab.on_server("docker rm -f fairlead-coredns")
-        lab.until_runs(lambda runs: runs["coredns"].id != before["coredns"].id, "coredns is recreated")
+        lab.shell(lab.node, "docker rm -f fairlead-coredns")
+        lab.wait_for_runs(lambda runs: runs["coredns"].id != before["coredns"].id, "coredns is recreated")
     finally:
-        lab.start_controller()
+        start_controller(lab.lab)
     lab.wait_for_event("container-missing", last_event, "coredns")
     after = lab.wait_for_health()
     assert {name for name in before if after[name] != before[name]} == {"coredns"}

@@ -6,45 +6,44 @@ import json
 from functools import partial
 from typing import Any
 
-from fairlead_testing.lab.fault_lab import FaultLab, Runs
-from fairlead_testing.lab.workloads import extend_spec
+from fairlead_testing.lab.cluster import LabCluster, Runs
+from fairlead_testing.lab.workloads import eventually
 
 MIB = 1 << 20
-QUOTA = f'  components: {{etcd: {{args: {{quota-backend-bytes: "{48 * MIB}"}}}}}}\n'
+SMALL_ETCD = {"etcd": {"args": {"quota-backend-bytes": str(48 * MIB)}}}
 LARGE_CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"much": "x" * 900_000}}
 QUOTA_ERROR = "database space exceeded"
 
 
-def test_full_etcd_is_reported_and_recovers_after_data_is_deleted(lab: FaultLab, before: Runs) -> None:
-    assert lab.apply(extend_spec(lab.spec, QUOTA)).ok
+def test_full_etcd_is_reported_and_recovers_after_data_is_deleted(lab: LabCluster, before: Runs) -> None:
+    lab.apply(components=SMALL_ETCD)
     lab.wait_for_health()
     last_event = lab.newest_event()
-    concerns = lab.until(partial(fill_and_list_concerns, lab), "a concern reports that etcd is full")
+    concerns = eventually(partial(fill_and_list_concerns, lab), "a concern reports that etcd is full")
     assert "quota-backend-bytes" in concerns[0]["cure"]
     lab.wait_for_event("etcd-full", last_event)
-    lab.kubectl("delete", "configmap", "--selector=much=yes", "--timeout=60s", timeout=70)
+    lab.kubectl("delete", "configmap", "--selector=much=yes", "--timeout=60s")
     lab.wait_for_event("etcd-writes", last_event)  # a defragmentation can free enough space before the deletion
-    lab.until(lambda: not lab.concerns(), "no concerns remain")
+    eventually(lambda: not lab.get_cluster()["concerns"], "no concerns remain")
     assert lab.kubectl.try_run("create", "configmap", "small").ok
     lab.kubectl("delete", "configmap", "small")
-    assert lab.apply(lab.spec).ok
+    lab.apply()
     lab.wait_for_health()
 
 
-def fill_and_list_concerns(lab: FaultLab) -> list[dict[str, Any]]:
+def fill_and_list_concerns(lab: LabCluster) -> list[dict[str, Any]]:
     """Write more data, and return the concerns about etcd once it is full.
 
     Each call writes again because space is reclaimed automatically at first.
     """
     if QUOTA_ERROR not in create_large_objects(lab):
         return []
-    return [concern for concern in lab.concerns() if concern["subject"] == "etcd"]
+    return [concern for concern in lab.get_cluster()["concerns"] if concern["subject"] == "etcd"]
 
 
-def create_large_objects(lab: FaultLab) -> str:
+def create_large_objects(lab: LabCluster) -> str:
     """Create ten large ConfigMaps and return kubectl's error output."""
     config_maps = [
         LARGE_CONFIG_MAP | {"metadata": {"generateName": "much-", "labels": {"much": "yes"}}} for _ in range(10)
     ]
-    create = partial(lab.kubectl.try_run, "create", "-f", "-", timeout=60)
-    return create(stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": config_maps})).errors
+    return lab.kubectl.try_run("create", "-f", "-", stdin="".join(map(json.dumps, config_maps))).errors

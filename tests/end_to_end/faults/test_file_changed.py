@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import pytest
 
-from fairlead_testing.lab.fault_lab import FaultLab, Runs
+from fairlead_testing.lab.cluster import LabCluster, Runs
+from fairlead_testing.lab.workloads import eventually
 
 
 @pytest.mark.parametrize(("how", "word"), [("echo edited >> {0}", "modified"), ("rm {0}", "deleted")])
-def test_changed_file_is_restored_and_reported(lab: FaultLab, before: Runs, how: str, word: str) -> None:
+def test_changed_file_is_restored_and_reported(lab: LabCluster, before: Runs, how: str, word: str) -> None:
     path = "/etc/kubernetes/kubelet/config.yaml"
-    last_event, content = lab.newest_event(), lab.on_server(f"cat {path}; stat -c '%a %u %g' {path}")
-    lab.on_server(how.format(path))
-    lab.until(
+    last_event, content = lab.newest_event(), lab.shell(lab.node, f"cat {path}; stat -c '%a %u %g' {path}")
+    lab.shell(lab.node, how.format(path))
+    eventually(
         lambda: (
-            lab.script_succeeds(f"test -s {path}")
-            and lab.on_server(f"cat {path}; stat -c '%a %u %g' {path}") == content
+            lab.try_shell(lab.node, f"test -s {path}").ok
+            and lab.shell(lab.node, f"cat {path}; stat -c '%a %u %g' {path}") == content
         ),
         f"{path} is restored",
-        timeout=20,
+        20,
     )
     event = lab.wait_for_event("file-restored", last_event)
     assert path in event["message"]
@@ -26,22 +27,22 @@ def test_changed_file_is_restored_and_reported(lab: FaultLab, before: Runs, how:
     assert lab.wait_for_health() == before
 
 
-def test_a_lost_certificate_is_issued_again(lab: FaultLab, before: Runs) -> None:
+def test_a_lost_certificate_is_issued_again(lab: LabCluster, before: Runs) -> None:
     path = "/etc/kubernetes/pki/kube-scheduler/client"
-    old = lab.on_server(f"cat {path}.crt")
-    lab.on_server(f"rm {path}.crt {path}.key")
-    lab.until(
-        lambda: lab.script_succeeds(f"test -s {path}.crt && test -s {path}.key"),
+    old = lab.shell(lab.node, f"cat {path}.crt")
+    lab.shell(lab.node, f"rm {path}.crt {path}.key")
+    eventually(
+        lambda: lab.try_shell(lab.node, f"test -s {path}.crt && test -s {path}.key").ok,
         "the certificate is reissued",
-        timeout=20,
+        20,
     )
-    assert lab.on_server(f"cat {path}.crt") != old
-    assert lab.on_server(f"stat -c %a {path}.key").strip() == "600"
+    assert lab.shell(lab.node, f"cat {path}.crt") != old
+    assert lab.shell(lab.node, f"stat -c %a {path}.key").strip() == "600"
     assert lab.wait_for_health() == before
 
 
-def test_file_mode_of_a_key_is_restored(lab: FaultLab, before: Runs) -> None:
+def test_file_mode_of_a_key_is_restored(lab: LabCluster, before: Runs) -> None:
     path = "/etc/kubernetes/pki/kube-controller-manager/ca.key"
-    lab.on_server(f"chmod 644 {path}")
-    lab.until(lambda: lab.on_server(f"stat -c %a {path}").strip() == "600", "the mode is 600 again", timeout=20)
+    lab.shell(lab.node, f"chmod 644 {path}")
+    eventually(lambda: lab.shell(lab.node, f"stat -c %a {path}").strip() == "600", "the mode is 600 again", 20)
     assert lab.wait_for_health() == before

@@ -5,9 +5,10 @@ from __future__ import annotations
 import time
 
 import pytest
+import yaml
 
-from fairlead_testing.lab.fault_lab import FaultLab, Runs, get_container_ids
-from fairlead_testing.lab.workloads import extend_spec
+from fairlead_testing.lab.cluster import LabCluster, Runs, get_container_ids
+from fairlead_testing.lab.workloads import eventually
 
 # Covers three starts with Docker's increasing restart delay, under load on two CPUs.
 MAX_FAILURE_SECONDS = 60.0
@@ -22,19 +23,19 @@ MAX_FAILURE_SECONDS = 60.0
     ],
 )
 def test_component_that_cannot_start_is_rolled_back(
-    lab: FaultLab, before: Runs, component: str, options: str, expected: str
+    lab: LabCluster, before: Runs, component: str, options: str, expected: str
 ) -> None:
     start_time = time.monotonic()
-    failed = lab.apply(extend_spec(lab.spec, f"components: {{{component}: {options}}}"))
+    failed = lab.try_apply(components={component: yaml.safe_load(options)})
     assert time.monotonic() - start_time < MAX_FAILURE_SECONDS
     assert failed.code == 1
     error = failed.errors.strip().splitlines()[-2]
     assert expected in error, "the error must quote the log line with the cause"
     assert "usage" not in error.lower()
-    explanation = lab.fairlead("why", component)
+    explanation = lab.run("why", component)
     assert expected in explanation
     assert f"spec.components.{component}." in explanation
-    lab.until_runs(lambda runs: get_container_ids(runs) == get_container_ids(before), f"{component} is rolled back")
-    lab.until(lambda: lab.list_unhealthy() == [component], "all other components are healthy")
-    assert lab.apply(lab.spec).ok
+    lab.wait_for_runs(lambda runs: get_container_ids(runs) == get_container_ids(before), f"{component} is rolled back")
+    eventually(lambda: lab.list_unhealthy() == [component], "all other components are healthy")
+    lab.apply()
     assert get_container_ids(lab.wait_for_health()) == get_container_ids(before)

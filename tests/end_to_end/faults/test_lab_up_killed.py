@@ -11,7 +11,7 @@ import pytest
 
 from fairlead_cli.lab import bringup, product_cli
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.fault_lab import run_lab_command
+from fairlead_testing.lab.labs import lab_command
 
 NAME = "killed"
 SEQUENTIAL_STEPS = {"controller", f"agent {NAME}-1", "cluster", "pod"}
@@ -45,9 +45,9 @@ def kill_lab_up_in_step(steps: set[str]) -> str:
 
 @pytest.fixture
 def _no_lab() -> Iterator[None]:
-    run_lab_command("down", "--name", NAME, timeout=200)
+    lab_command("down", "--name", NAME)
     yield
-    run_lab_command("down", "--name", NAME, timeout=200)
+    lab_command("down", "--name", NAME)
 
 
 @pytest.mark.usefixtures("_no_lab")
@@ -57,5 +57,5 @@ def test_lab_up_resumes_after_being_killed_in_every_step() -> None:
     while step := kill_lab_up_in_step(remaining):
         remaining.remove(step)
     assert not remaining & SEQUENTIAL_STEPS
-    status = run_lab_command("status", "--name", NAME, timeout=60)
+    status = lab_command("status", "--name", NAME)
     assert status.returncode == 0, status.stdout

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from fairlead_testing.lab.fault_lab import FaultLab, Runs
+from fairlead_testing.lab.cluster import LabCluster, Runs
 
 DROP_RESPONSES = "INPUT -p tcp --sport 7070:7071 -j DROP"
 
 
-def test_nothing_changes_while_a_node_is_unreachable(lab: FaultLab, before: Runs) -> None:
+def test_nothing_changes_while_a_node_is_unreachable(lab: LabCluster, before: Runs) -> None:
     last_event, since = lab.newest_event(), lab.server_time()
-    lab.on_server(f"iptables -I {DROP_RESPONSES}")
+    lab.shell(lab.node, f"iptables -I {DROP_RESPONSES}")
     try:
         event = lab.wait_for_event("node-unreachable", last_event)
         assert lab.node in event["message"]
-        assert lab.node_state() == "unreachable"
+        assert not lab.is_agent_connected(lab.node)
         assert lab.runs() == before
         assert lab.kubectl("get", "--raw", "/readyz") == "ok"
     finally:
-        lab.on_server(f"iptables -D {DROP_RESPONSES}")
+        lab.shell(lab.node, f"iptables -D {DROP_RESPONSES}")
 
     lab.wait_for_event("node-connected", event["id"])
     assert lab.wait_for_health() == before

@@ -34,14 +34,10 @@ def shared_lab(s3, link):
 
 
 @pytest.fixture
-def lab(request, shared_lab, link):
+def lab(shared_lab, link):
     link.bytes_per_second = math.inf
     delete_workloads(shared_lab)
-    failures = request.session.testsfailed
-    yield shared_lab
-    if request.session.testsfailed > failures:
-        print(shared_lab.fairlead("volume", "ls").output)
-        shared_lab.print_diagnostics()
+    return shared_lab
 
 
 @pytest.fixture(params=DISKS, ids=lambda disk: disk.kind)

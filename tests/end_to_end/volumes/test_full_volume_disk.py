@@ -10,14 +10,9 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-import pytest
-
 from fairlead_cli.lab.host import docker
-from fairlead_testing.lab.history_lab import build_stateful_set, retry
 from fairlead_testing.lab.volume_lab import GIB, MIB, VOLUMES_DIRECTORY, change_volumes, start_on_node
-from fairlead_testing.lab.workloads import build_pod
-
-pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
+from fairlead_testing.lab.workloads import build_pod, build_stateful_set
 
 POD = "files-0"
 CLAIM = f"default/data-{POD}"
@@ -30,11 +25,11 @@ ADD_FILE = "head -c 1M /dev/urandom >$(mktemp /data/file-XXXXXX)"
 def create_volume(lab, node):
     """Start a pod that keeps writing to a volume, which is larger than the headroom."""
     start_on_node(lab, node, build_stateful_set("files", script="while sleep 1; do date 1<>/data/clock; done"))
-    lab.kube.run_in(POD, "head -c 160M /dev/urandom | split --bytes=1M - /data/file-")
+    lab.kubectl.run_in(POD, "head -c 160M /dev/urandom | split --bytes=1M - /data/file-")
 
 
 def read_checksum(lab):
-    return retry(lambda: lab.kube.run_in(POD, "set -o pipefail; cksum /data/file-* | cksum"), 180)
+    return lab.kubectl.run_when_started(POD, "set -o pipefail; cksum /data/file-* | cksum")
 
 
 def list_containers(lab):
@@ -60,7 +55,7 @@ def fill_disk(lab, disk):
 @contextmanager
 def assert_pods_undisturbed(lab, disk):
     """Check that no container stops in the block, and that the kubelet has no cause to evict one. Free the disk."""
-    lab.kube.apply_objects(build_pod("bystander", disk.node))
+    lab.kubectl.apply_objects(build_pod("bystander", disk.node))
     containers = list_containers(lab)
     directory = f"/proc/{docker.inspect('container', disk.node)['State']['Pid']}/root{VOLUMES_DIRECTORY}"
     done = threading.Event()
@@ -82,7 +77,7 @@ def assert_pods_undisturbed(lab, disk):
     assert list_containers(lab) == containers
     if disk.has_kubelet:
         assert least_free.result() >= EVICTION_THRESHOLD_BYTES
-        summary = json.loads(lab.kube("get", "--raw", f"/api/v1/nodes/{disk.node}/proxy/stats/summary"))
+        summary = json.loads(lab.kubectl("get", "--raw", f"/api/v1/nodes/{disk.node}/proxy/stats/summary"))
         assert summary["node"]["fs"]["capacityBytes"] == shutil.disk_usage(directory).total, "not the kubelet's disk"
 
 
@@ -90,7 +85,7 @@ def assert_fails_on_full_disk(lab, link, disk, *command):
     """Run a command while the disk fills, and again on the full disk. Neither may change the volume."""
 
     def assert_fails():
-        result = lab.fairlead("volume", *command, "--yes", timeout=300)
+        result = lab.fairlead("volume", *command, "--yes")
         print(result.output, result.errors)
         assert not result.ok
         assert "space" in result.errors
@@ -115,13 +110,13 @@ def test_backup_succeeds_on_a_full_disk(lab, link, disk):
     with assert_pods_undisturbed(lab, disk):
         with link.interrupt_after(16 * MIB, lambda: fill_disk(lab, disk)):
             change_volumes(lab, "backup", CLAIM)
-        lab.kube.run_in(POD, "touch /data/file-*")  # the next backup would have to copy every file
+        lab.kubectl.run_in(POD, "touch /data/file-*")  # the next backup would have to copy every file
         fill_disk(lab, disk)
         [operation] = change_volumes(lab, "backup", CLAIM)
     assert operation["backup"]["method"] == "freeze"
     assert_no_copy_remains(lab, disk)
 
-    lab.kube.run_in(POD, ADD_FILE)
+    lab.kubectl.run_in(POD, ADD_FILE)
     change_volumes(lab, "restore", CLAIM, "--backup", operation["backup"]["id"])
     assert read_checksum(lab) == checksum
     change_volumes(lab, "confirm", CLAIM)
@@ -131,7 +126,7 @@ def test_restore_onto_a_full_disk_keeps_the_current_contents(lab, link, disk):
     create_volume(lab, disk.node)
     checksum = read_checksum(lab)
     [operation] = change_volumes(lab, "backup", CLAIM)
-    lab.kube.run_in(POD, ADD_FILE)
+    lab.kubectl.run_in(POD, ADD_FILE)
     command = ("restore", CLAIM, "--backup", operation["backup"]["id"])
 
     assert_fails_on_full_disk(lab, link, disk, *command)
@@ -145,7 +140,7 @@ def test_restore_onto_a_full_disk_keeps_the_current_contents(lab, link, disk):
 def test_move_onto_a_full_disk_keeps_the_source(lab, link, disk):
     create_volume(lab, next(node for node in lab.nodes if node != disk.node))
     change_volumes(lab, "backup", CLAIM)  # the move then uploads little, so the disk fills during its download
-    lab.kube.run_in(POD, ADD_FILE)
+    lab.kubectl.run_in(POD, ADD_FILE)
     checksum = read_checksum(lab)
     command = ("move", CLAIM, "--to", disk.node)
 

@@ -2,15 +2,11 @@
 
 from contextlib import nullcontext
 
-import pytest
-
 from fairlead_cli.lab.host import docker
 from fairlead_testing.lab import postgres_image
 from fairlead_testing.lab.busy_postgres import AMCHECK, IS_BALANCED, POD, build_server_script, query, record_rows
-from fairlead_testing.lab.history_lab import build_stateful_set
 from fairlead_testing.lab.volume_lab import GIB, MIB, add_claim, change_volumes, start_on_node
-
-pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
+from fairlead_testing.lab.workloads import build_stateful_set
 
 DATA = f"default/data-{POD}"
 WAL = f"default/wal-{POD}"
@@ -68,6 +64,6 @@ def test_five_backups_restart_no_pod_and_restore_every_committed_row(lab, link, 
         assert query(lab, "select to_regclass('newer') is null") == "t"
         assert query(lab, sql) == rows
         assert query(lab, IS_BALANCED) == "t"
-        lab.kube.run_in(POD, AMCHECK)
+        lab.kubectl.run_in(POD, AMCHECK)
         assert get_container(lab)[1] == 0
         change_volumes(lab, "confirm", DATA)

@@ -4,11 +4,9 @@ import pytest
 
 from fairlead_cli.lab import servers
 from fairlead_cli.lab.host import docker
-from fairlead_testing.lab.history_lab import build_stateful_set, retry
+from fairlead_testing.lab.systemd_servers import cut_power
 from fairlead_testing.lab.volume_lab import VOLUMES_DIRECTORY, add_claim, change_volumes, start_on_node
-from fairlead_testing.lab.workloads import build_pod, eventually, wait_for_ready_cluster
-
-pytestmark = [pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")]
+from fairlead_testing.lab.workloads import build_pod, build_stateful_set, eventually
 
 FILL = "for directory in /data /wal; do [ ! -d $directory ] || head -c 2M /dev/urandom >$directory/payload; done"
 CHECKSUMS = "cksum /*/payload"
@@ -24,9 +22,10 @@ def worker(lab):
 
 
 def lose(lab, node):
-    docker.run("kill", node)
+    cut_power(node)
     eventually(lambda: not lab.is_agent_connected(node), f"{node} is disconnected")
-    retry(lambda: lab.run("node", "forget", node, "--yes", node))  # refused while the node may still reconnect
+    eventually(lambda: lab.fairlead("node", "forget", node, "--dry-run").ok, f"{node} can no longer reconnect")
+    lab.run("node", "forget", node, "--yes", node)
 
 
 def rejoin(lab, node):
@@ -34,8 +33,8 @@ def rejoin(lab, node):
     servers.start_server(node)
     lab.join(node)
     lab.run("fleet", "confirm", "--yes")
-    retry(lambda: lab.kube("wait", "--for=condition=Ready", f"node/{node}"))
-    wait_for_ready_cluster(lab.lab)
+    eventually(lambda: lab.kubectl.try_run("wait", "--for=condition=Ready", f"node/{node}").ok, f"{node} is Ready")
+    lab.wait_until_ready()
 
 
 def build_replicas(name, replicas, **options):
@@ -49,25 +48,21 @@ def build_anti_affinity(app):
     return {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
 
 
-def run_when_started(lab, pod, script):
-    return retry(lambda: lab.kube.run_in(pod, script), 300)
-
-
 def test_etcd_restore_does_not_revive_the_outdated_copy_of_a_rejoined_server(lab, worker):
     script = "echo started >>/data/starts; exec sleep infinity"
     start_on_node(lab, worker, build_stateful_set("ledger", script=script))
-    lab.kube.run_in("ledger-0", "echo older >/data/rows; sync --file-system /data")
+    lab.kubectl.run_in("ledger-0", "echo older >/data/rows; sync --file-system /data")
     volume = lab.get("pvc", "data-ledger-0")["spec"]["volumeName"]
     change_volumes(lab, "backup", "default/data-ledger-0")
     snapshot = lab.create_snapshot()
 
     lose(lab, worker)
     change_volumes(lab, "restore", "--missing")
-    run_when_started(lab, "ledger-0", "echo newer >>/data/rows")
+    lab.kubectl.run_when_started("ledger-0", "echo newer >>/data/rows")
     rejoin(lab, worker)
     lab.run("snapshot", "restore", snapshot, "--volumes", "--yes", lab.name)
 
-    assert run_when_started(lab, "ledger-0", "cat /data/rows").split() == ["older", "newer"]
+    assert lab.kubectl.run_when_started("ledger-0", "cat /data/rows").split() == ["older", "newer"]
     # The outdated copy is kept, because it can have writes from after its backup. No pod has used it again.
     read_outdated = f"find {VOLUMES_DIRECTORY} -path '*{volume}*/starts' -exec cat {{}} +"
     assert lab.shell(worker, read_outdated).split() == ["started"]
@@ -75,12 +70,12 @@ def test_etcd_restore_does_not_revive_the_outdated_copy_of_a_rejoined_server(lab
 
     change_volumes(lab, "confirm", "default/data-ledger-0")
     assert lab.shell(worker, read_outdated) == ""
-    assert lab.kube.run_in("ledger-0", "cat /data/rows").split() == ["older", "newer"]
+    assert lab.kubectl.run_in("ledger-0", "cat /data/rows").split() == ["older", "newer"]
 
 
 def test_one_command_restores_thirty_claims_where_their_pods_can_run(lab, worker):
     survivors = lab.nodes[:-1]
-    lab.kube.apply_objects(*(build_pod(node, node) for node in survivors))
+    lab.kubectl.apply_objects(*(build_pod(node, node) for node in survivors))
     start_on_node(
         lab,
         worker,
@@ -89,7 +84,7 @@ def test_one_command_restores_thirty_claims_where_their_pods_can_run(lab, worker
         *(build_replicas(f"avoids-{node}", 3, affinity=build_anti_affinity(node)) for node in survivors),
     )
     pods = [pod["metadata"]["name"] for pod in lab.get("pods", f"--field-selector=spec.nodeName={worker}")["items"]]
-    checksums = {pod: lab.kube.run_in(pod, f"{FILL}; {CHECKSUMS}") for pod in pods}
+    checksums = {pod: lab.kubectl.run_in(pod, f"{FILL}; {CHECKSUMS}") for pod in pods}
     assert len(change_volumes(lab, "backup", "--all")) == 30
 
     lose(lab, worker)
@@ -97,5 +92,5 @@ def test_one_command_restores_thirty_claims_where_their_pods_can_run(lab, worker
 
     assert [item["phase"] for item in restores] == ["succeeded"] * 30
     # A pod starts only if all its volumes are on one node that its anti-affinity allows.
-    assert {pod: run_when_started(lab, pod, CHECKSUMS) for pod in pods} == checksums
+    assert {pod: lab.kubectl.run_when_started(pod, CHECKSUMS) for pod in pods} == checksums
     assert change_volumes(lab, "restore", "--missing") == []

@@ -10,7 +10,7 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.images import image_source
 from fairlead_controller.api.dependencies import get_agent_image
-from fairlead_testing.lab.bare_servers import BareServers
+from fairlead_testing.lab.cluster import LabCluster
 
 RUN_AGENT = 'exec fairlead-agent "$@"'
 CRASH_AFTER_CONNECTING = (
@@ -33,9 +33,8 @@ def build_agent_variant(tag: str, script: str = RUN_AGENT) -> Iterator[str]:
         docker.try_run("rmi", reference)
 
 
-def push_agent_variant(fleet: BareServers, tag: str, script: str = RUN_AGENT) -> str:
+def push_agent_variant(fleet: LabCluster, tag: str, script: str = RUN_AGENT) -> str:
     """Push a variant to the fleet's registry, and return its reference."""
     with build_agent_variant(tag, script) as reference:
-        result = fleet.fairlead("images", "push", reference, timeout=300)
-    assert result.ok, result.errors
+        fleet.run("images", "push", reference)
     return reference

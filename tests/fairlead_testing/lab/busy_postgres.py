@@ -1,6 +1,5 @@
 """Runs PostgreSQL under a write load in the StatefulSet `db`, and checks its rows."""
 
-from fairlead_testing.lab.history_lab import retry
 from fairlead_testing.lab.workloads import eventually
 
 POD = "db-0"
@@ -26,8 +25,10 @@ pgbench --no-vacuum --rate 100 --time 86400
 
 
 def query(lab, sql):
-    """Run a statement as soon as the database is available."""
-    return retry(lambda: lab.kube("exec", POD, "--", "psql", "-Atc", sql), 180)
+    """Wait until the database is available, and run a statement once."""
+    has_started = ("exec", POD, "--", "test", "-e", "/tmp/ready")
+    eventually(lambda: lab.kubectl.try_run(*has_started).ok, "the database has started")
+    return lab.kubectl("exec", POD, "--", "psql", "-Atc", sql)
 
 
 def record_rows(lab):

@@ -10,23 +10,20 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from fairlead_agent.runtime.container_spec import COMPONENT_LABEL
-from fairlead_cli.bringup.processes import CommandResult
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab import network
-from fairlead_testing.lab.bare_servers import BareServers
-from fairlead_testing.lab.data_disks import ensure_docker29_disk, ensure_image_disk
-from fairlead_testing.lab.debian_disk import DEBIAN_SERVERS
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.data_disks import ensure_image_disk
+from fairlead_testing.lab.debian_disk import DEBIAN_SERVER
 from fairlead_testing.lab.dns_server import start_dns_server
 from fairlead_testing.lab.virtual_machine import (
     VirtualMachine,
     get_machine_address,
     prepare_server_boot,
     run_virtual_machine,
-    slow_clock_if_emulated,
 )
 
 NODE = "metal"
@@ -36,9 +33,7 @@ RECIPES = (
 )
 PUBLIC_NAME, PUBLIC_ADDRESS = "www.public.test", "192.0.2.1"
 PRIVATE_NAME, PRIVATE_ADDRESS = "wiki.corp.test", "192.0.2.2"
-# In seconds of the guest's clock.
-KUBECTL_TIMEOUT_SECONDS, STEP_TIMEOUT_SECONDS = 60.0, 300.0
-APPLY_TIMEOUT_SECONDS = 400.0  # Longer than a component's start timeout, so that `apply` can report the failure.
+STEP_TIMEOUT_SECONDS = 300.0
 
 SETUP_SCRIPT = """
 echo {node} > /etc/hostname; hostname {node}
@@ -52,15 +47,6 @@ echo '/dev/vdb /var/lib/docker ext4 defaults 0 0' >> /etc/fstab
 systemctl daemon-reload
 mkdir -p /var/lib/docker; mount /var/lib/docker
 systemctl start docker.service
-"""
-# Installs the programs as docker.com's static binaries are installed. containerd remains Debian's.
-DOCKER29_SCRIPT = """
-mount -o ro /dev/vdc /mnt; cp /mnt/bin/* /usr/local/bin; umount /mnt
-mkdir -p /etc/systemd/system/docker.service.d
-printf '%s\\n' '[Service]' ExecStart= \\
-  'ExecStart=/usr/local/bin/dockerd -H fd:// --containerd=/run/containerd/containerd.sock' \\
-  > /etc/systemd/system/docker.service.d/version.conf
-systemctl daemon-reload
 """
 # The settings that the requirements page recommends, and the remedies of the `inotify` and `open-files` checks.
 RECOMMENDED_SETTINGS_SCRIPT = """
@@ -77,17 +63,12 @@ systemctl restart docker.service
 class ControlPlaneMachine:
     """A virtual machine and the fleet in which it is the only node."""
 
-    fleet: BareServers
+    fleet: LabCluster
     machine: VirtualMachine
-
-    @property
-    def expected_findings(self) -> set[str]:
-        """The preflight checks that the machine fails by design: a slow clock falls behind the controller's."""
-        return {"clock"} if self.machine.clock_slowdown > 1 else set()
 
     def join(self) -> None:
         """Run the join command from `fairlead token create`, and wait until the agent is connected."""
-        command = self.fleet.json("token", "create", "--cluster", self.fleet.lab.name)["command"]
+        command = self.fleet.json("token", "create", "--cluster", self.fleet.name)["command"]
         self.machine.shell(command, STEP_TIMEOUT_SECONDS)
         self.wait_for_agent()
 
@@ -96,7 +77,7 @@ class ControlPlaneMachine:
         wait_until(
             lambda: self.fleet.is_agent_connected(NODE) and self.fleet.fairlead("docker", "ps", "--node", NODE).ok,
             description="the agent responds",
-            timeout=STEP_TIMEOUT_SECONDS * self.machine.clock_slowdown,
+            timeout=STEP_TIMEOUT_SECONDS,
             advice=self.read_agent_log,
             period=3,
         )
@@ -105,15 +86,9 @@ class ControlPlaneMachine:
         """Return the last lines of the agent's log."""
         return self.machine.attempt("docker logs --tail 40 fairlead-agent 2>&1")[1]
 
-    def check_node(self) -> dict[str, Any]:
-        """Run `fairlead node check` and return the findings by check name."""
-        [node] = self.fleet.json("node", "check", NODE, timeout=APPLY_TIMEOUT_SECONDS)
-        return {finding["check"]: finding for finding in node["findings"]}
-
-    def apply_remedies(self, *, upgrade_docker: bool) -> None:
-        """Apply the recommended settings and restart Docker, optionally as Docker 29."""
-        script = (DOCKER29_SCRIPT if upgrade_docker else "") + RECOMMENDED_SETTINGS_SCRIPT
-        self.machine.shell(script, STEP_TIMEOUT_SECONDS)
+    def apply_remedies(self) -> None:
+        """Apply the recommended settings and restart Docker."""
+        self.machine.shell(RECOMMENDED_SETTINGS_SCRIPT, STEP_TIMEOUT_SECONDS)
         self.wait_for_agent()
 
     def create_cluster(self) -> None:
@@ -127,18 +102,9 @@ class ControlPlaneMachine:
         path = lab.directory / "single-node.yaml"
         document = {"apiVersion": "fairlead/v1", "kind": "Cluster", "metadata": {"name": lab.name}, "spec": spec}
         path.write_text(json.dumps(document), encoding="utf-8")
-        skipped = [f"--skip-check={check}" for check in self.expected_findings]
-        timeout = APPLY_TIMEOUT_SECONDS * self.machine.clock_slowdown
-        result = self.fleet.fairlead("apply", "-f", str(path), *skipped, timeout=timeout)
+        result = self.fleet.fairlead("apply", "-f", str(path), "--skip-check=etcd-disk")
         assert result.ok, result.output + result.errors + self.read_agent_log()
-        result = self.fleet.fairlead("kubeconfig", lab.name, "--out", str(lab.kubeconfig))
-        assert result.ok, result.errors
-
-    def try_kubectl(self, *args: str, stdin: str | None = None) -> CommandResult:
-        """Run a kubectl command and return its result."""
-        return self.fleet.kubectl.try_run(
-            *args, stdin=stdin, timeout=KUBECTL_TIMEOUT_SECONDS * self.machine.clock_slowdown
-        )
+        self.fleet.refresh_kubeconfig()
 
     def list_crashed_components(self) -> list[str]:
         """Return the component containers that Docker has restarted."""
@@ -146,26 +112,16 @@ class ControlPlaneMachine:
         containers = f"$(docker ps --all --quiet --filter label={COMPONENT_LABEL})"
         return self.machine.shell(f"docker inspect --format '{template}' {containers}").split()
 
-    def is_cluster_ready(self) -> bool:
-        """Return whether `fairlead status` reports the cluster as ready."""
-        return [cluster["state"] for cluster in self.fleet.json("status")["clusters"]] == ["ready"]
-
-    def describe(self) -> str:
-        """Return the state of the cluster and its pods, and the agent's log, for a failure message."""
-        results = (self.fleet.fairlead("status"), self.try_kubectl("get", "pods,events", "--all-namespaces"))
-        return "\n".join([*(result.output + result.errors for result in results), self.read_agent_log()])
-
 
 @contextmanager
-def run_control_plane_machine(fleet: BareServers, debian: str, directory: Path) -> Iterator[ControlPlaneMachine]:
-    """Run a server with Debian 12 or 13, Debian's Docker in its default configuration, and the cluster's images."""
+def run_control_plane_machine(fleet: LabCluster, directory: Path) -> Iterator[ControlPlaneMachine]:
+    """Run a server with Debian 13, Debian's Docker in its default configuration, and the cluster's images."""
     addresses = network.require_addresses(fleet.lab)
     address = get_machine_address(fleet.lab)
     public, private = address.ip + 1, address.ip + 2
     start_dns_server(fleet.lab, public, {PUBLIC_NAME: PUBLIC_ADDRESS})
     start_dns_server(fleet.lab, private, {PRIVATE_NAME: PRIVATE_ADDRESS})
-    disks = [ensure_image_disk(RECIPES), *([ensure_docker29_disk()] if debian == "12" else [])]
-    boot = slow_clock_if_emulated(prepare_server_boot(DEBIAN_SERVERS[debian], *disks))
+    boot = prepare_server_boot(DEBIAN_SERVER, ensure_image_disk(RECIPES))
     with run_virtual_machine(directory, fleet.lab.bridge, boot) as vm:
         vm.wait_for_guest_agent()  # Without a network, the boot would wait for two minutes.
         script = SETUP_SCRIPT.format(node=NODE, address=address, gateway=addresses.host, public=public, private=private)

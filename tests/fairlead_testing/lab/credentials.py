@@ -10,7 +10,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from tempfile import NamedTemporaryFile
 
-from fairlead_testing.lab.upgrade.server_network import enter_server_network
+from fairlead_testing.lab.server_network import enter_server_network
 
 
 @dataclass(frozen=True)

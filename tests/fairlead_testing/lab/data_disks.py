@@ -1,14 +1,13 @@
-"""Builds and caches the data disks of virtual machines: Docker's image store, and the Docker 29 programs.
+"""Builds and caches a data disk with Docker's image store for virtual machines.
 
-An emulated machine needs many minutes to unpack a cluster's images, so this machine does that. The disks are separate
-from the root disk, so that a rebuilt image does not install Debian again.
+The disk is separate from the root disk, so that a rebuilt image does not install Debian again.
 """
 
 from __future__ import annotations
 
 import secrets
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
@@ -27,30 +26,12 @@ def ensure_image_disk(recipes: Sequence[str]) -> Path:
     """Return a disk for /var/lib/docker that has the recipes' images, as if `docker load` had loaded them."""
     images = list(ImageBuilder().build(recipes).values())
     ids = sorted(f"{image.image_id} {image.images}" for image in images)
-    return _ensure_disk("virtual-machine-images", compute_key(*ids), lambda root: _unpack_images(images, root))
-
-
-def ensure_docker29_disk() -> Path:
-    """Return a disk with dockerd, docker-proxy, docker and runc of Docker 29, which are statically linked."""
-    builder = ImageBuilder()
-    programs = [builder.build_binary(binary.name) for binary in builder.recipes.recipes["lab-node-docker29"].binaries]
-
-    def copy_programs(root: Path) -> None:
-        (root / "bin").mkdir()
-        for program in programs:
-            shutil.copy(program, root / "bin")
-
-    return _ensure_disk("virtual-machine-docker", compute_key(*map(str, programs)), copy_programs)
-
-
-def _ensure_disk(name: str, key: str, populate: Callable[[Path], None]) -> Path:
-    """Return a cached disk. If it is missing, `populate` writes its files to a directory."""
     cache = ImageBuilder().cache
-    final = cache.get_directory(name, compute_key(key, SIZE))
+    final = cache.get_directory("virtual-machine-images", compute_key(*ids, SIZE))
     if not final.exists():
         with cache.write_atomically(final) as directory, cache.create_scratch_dir() as root:
             directory.mkdir()
-            populate(root)
+            _unpack_images(images, root)
             write_file_system(root, directory / "disk.ext4", SIZE)
         unpacked.prune_old_versions(final)
     return final / "disk.ext4"

@@ -1,4 +1,4 @@
-"""Builds and caches the root disks of virtual machines: Debian 12 or 13 with a kernel, systemd and Docker."""
+"""Builds and caches the root disks of virtual machines: Debian 13 with a kernel, systemd and Docker."""
 
 from __future__ import annotations
 
@@ -20,28 +20,24 @@ PACKAGES = (
     "ca-certificates,dbus,{docker}e2fsprogs,iproute2,kmod,linux-image-cloud-amd64,procps,"
     "qemu-guest-agent,systemd-resolved,systemd-sysv,udev"
 )
-DOCKER_PACKAGES = {"bookworm": "docker.io", "trixie": "docker-cli,docker.io"}
+SUITE = "trixie"
 REQUIRED_PROGRAMS = {"mmdebstrap": "mmdebstrap", "qemu-system-x86_64": "qemu-system-x86"}
 ADVICE = f"Check access to the Debian package repositories, or set {DEBIAN_MIRROR_VARIABLE} to a mirror"
 
 
 @dataclass(frozen=True)
 class GuestSystem:
-    """Extra packages for a disk, and scripts that run in its root `before` and `after` the packages are installed.
-
-    `suite` is the code name of the Debian release.
-    """
+    """Extra packages for a disk, and scripts that run in its root `before` and `after` the packages are installed."""
 
     packages: str
     before: str = ""
     after: str = ""
-    suite: str = "trixie"
     has_docker: bool = True
 
     @property
     def base_packages(self) -> str:
-        """The packages that every disk of this Debian release has."""
-        return PACKAGES.format(docker=f"{DOCKER_PACKAGES[self.suite]}," if self.has_docker else "")
+        """The packages that every disk has."""
+        return PACKAGES.format(docker="docker-cli,docker.io," if self.has_docker else "")
 
 
 # Includes the parts of Debian's cloud images that affect Fairlead: AppArmor, nftables, resolved and netplan.
@@ -63,20 +59,16 @@ printf '%s\n' 'enable docker.socket' 'enable systemd-network*' 'disable *' > etc
 rm etc/systemd/system/multi-user.target.wants/docker.service
 """,
 )
-# Installed servers without first-boot provisioning, by Debian version. The package timers would compete for the CPUs.
-DEBIAN_SERVERS = {
-    version: GuestSystem(
-        "apparmor,libnss-resolve,libpam-systemd,nftables",
-        after="chroot . systemctl enable systemd-networkd; rm etc/systemd/system/timers.target.wants/*",
-        suite=suite,
-    )
-    for version, suite in (("12", "bookworm"), ("13", "trixie"))
-}
-WITH_WIREGUARD_TOOLS = replace(DEBIAN_SERVERS["13"], packages="apparmor,libpam-systemd,nftables,wireguard-tools")
+# An installed server without first-boot provisioning. The package timers would compete for the CPUs.
+DEBIAN_SERVER = GuestSystem(
+    "apparmor,libnss-resolve,libpam-systemd,nftables",
+    after="chroot . systemctl enable systemd-networkd; rm etc/systemd/system/timers.target.wants/*",
+)
+WITH_WIREGUARD_TOOLS = replace(DEBIAN_SERVER, packages="apparmor,libpam-systemd,nftables,wireguard-tools")
 # A guest cannot resolve Debian's mirrors, so its only apt repository is a directory with Docker and its dependencies.
 WITHOUT_DOCKER = GuestSystem(
-    f"{DEBIAN_SERVERS['13'].packages},python3",
-    after=DEBIAN_SERVERS["13"].after
+    f"{DEBIAN_SERVER.packages},python3",
+    after=DEBIAN_SERVER.after
     + r"""
 mkdir -p srv/packages/partial
 APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qy --download-only -o Dir::Cache::Archives="$PWD/srv/packages" \
@@ -117,7 +109,7 @@ class DiskImage:
 def ensure_debian_disk(system: GuestSystem) -> DiskImage:
     """Return the cached disk for a system, building it if necessary."""
     cache, mirror = ImageBuilder().cache, os.environ.get(DEBIAN_MIRROR_VARIABLE, "")
-    key = compute_key(system.suite, SIZE, system.base_packages, system.packages, system.before, system.after, mirror)
+    key = compute_key(SUITE, SIZE, system.base_packages, system.packages, system.before, system.after, mirror)
     final = cache.get_directory("virtual-machine", key)
     install_programs()
     if not final.exists():
@@ -141,7 +133,7 @@ def _build_disk(system: GuestSystem, disk: DiskImage, root: Path, mirror: str) -
     args = ["mmdebstrap", "--variant=minbase", f"--include={packages}", *debian_base.SLIM_OPTIONS]
     for hook, script in (("essential", system.before), ("customize", system.after)):
         args.append(f'--{hook}-hook=set -e; cd "$1"; {script}')
-    args += [system.suite, str(root)]
+    args += [SUITE, str(root)]
     run_checked([*args, mirror] if mirror else args, timeout=BUILD_TIMEOUT_SECONDS, advice=ADVICE)
     for pattern, destination in (("vmlinuz-*", disk.kernel), ("initrd.img-*", disk.initrd)):
         [file] = (root / "boot").glob(pattern)

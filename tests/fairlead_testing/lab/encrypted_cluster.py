@@ -11,14 +11,13 @@ from dataclasses import dataclass, field
 from ipaddress import ip_network
 from typing import Any
 
-from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab.walkthrough import wait_for_service_account
 from fairlead_testing.lab import userspace_flannel
-from fairlead_testing.lab.bare_servers import APPLY_TIMEOUT_SECONDS, BareServers
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.kubectl import Kubectl
 from fairlead_testing.lab.leftovers import find_leftovers
 from fairlead_testing.lab.packet_capture import CapturedPacket, capture_packets
 from fairlead_testing.lab.virtual_machine import VirtualMachine
-from fairlead_testing.lab.workloads import build_network_policy, build_object, write_spec
+from fairlead_testing.lab.workloads import build_network_policy, build_object, eventually
 from fairlead_wire.protocol.cni import WIREGUARD_DIRECTORY, WIREGUARD_KEY
 from fairlead_wire.protocol.overlays import WIREGUARD
 
@@ -36,6 +35,13 @@ nsenter --target $pod --net bash -c 'echo {marker} > /dev/udp/{address}/9'
 """
 
 
+def enable_wireguard(fleet: LabCluster, **fields: Any) -> None:
+    """Add WireGuard and these fields to every spec of a lab, whose servers may fail the `kernel` check."""
+    network = {"encryption": "wireguard", "trustedNetworks": []}  # as `install` writes
+    fleet.spec_fields = {**fields, "network": network}
+    fleet.skipped_checks.append("kernel")
+
+
 def has_marker(packets: list[CapturedPacket]) -> bool:
     """Return whether any packet has the marker in plain text."""
     return any(MARKER.encode() in packet.data for packet in packets)
@@ -43,15 +49,14 @@ def has_marker(packets: list[CapturedPacket]) -> bool:
 
 @dataclass
 class EncryptedCluster:
-    """The cluster of a fleet. Its nodes are the lab's servers and the virtual `machines`."""
+    """The cluster of a fleet. Its nodes are the lab's servers and the virtual `machines`.
 
-    fleet: BareServers
+    The namespace of `kubectl` must allow host ports.
+    """
+
+    fleet: LabCluster
+    kubectl: Kubectl
     machines: Mapping[str, VirtualMachine] = field(default_factory=dict)
-
-    @property
-    def clock_slowdown(self) -> int:
-        """How many real seconds a second of the slowest virtual machine lasts."""
-        return max((machine.clock_slowdown for machine in self.machines.values()), default=1)
 
     def shell(self, node: str, script: str) -> str:
         """Run a script as root on a node, and return its output."""
@@ -59,33 +64,9 @@ class EncryptedCluster:
             return self.machines[node].shell(script, TIMEOUT_SECONDS)
         return self.fleet.shell(node, script)
 
-    def wait(self, condition: Callable[[], object], description: str) -> None:
-        """Wait for a condition. A failure shows the cluster's status."""
-        wait_until(
-            condition,
-            description=description,
-            timeout=TIMEOUT_SECONDS * self.clock_slowdown,
-            advice=lambda: self.fleet.fairlead("status").output,
-            period=self.clock_slowdown,
-        )
-
-    def fairlead(self, *args: str) -> str:
-        """Run a `fairlead` command that changes the cluster, assert success and return its output."""
-        result = self.fleet.fairlead(*args, timeout=APPLY_TIMEOUT_SECONDS * self.clock_slowdown)
-        assert result.ok, result.output + result.errors
-        return result.output
-
-    def apply(self, spec: Mapping[str, Any]) -> None:
-        """Apply the lab's spec with WireGuard and these changes. Lab servers may fail the `kernel` check."""
-        lab = self.fleet.lab
-        network = {**spec.get("network", {}), "encryption": "wireguard", "trustedNetworks": []}  # as `install` writes
-        path = write_spec(lab, **{**spec, "network": network})
-        self.fairlead("apply", "-f", str(path), "--skip-check", "kernel", "--yes")
-        self.fairlead("kubeconfig", lab.name, "--out", str(lab.kubeconfig))
-
     def create(self, *objects: object) -> None:
         """Create Kubernetes objects."""
-        self.fleet.kubectl("create", "--validate=false", "-f", "-", stdin="".join(map(json.dumps, objects)))
+        self.kubectl("create", "--validate=false", "-f", "-", stdin="".join(map(json.dumps, objects)))
 
     def start_pods(self, *nodes: str) -> None:
         """Start the pods of these nodes, and wait until they run."""
@@ -95,15 +76,15 @@ class EncryptedCluster:
             "command": ["sh", "-c", SERVE_SCRIPT],
             "ports": [{"containerPort": 80, "hostPort": HOST_PORT}],
         }
-        wait_for_service_account(self.fleet.kubectl)
+        self.kubectl.wait_for_service_account()
         spec = {"containers": [container], "terminationGracePeriodSeconds": 1}
         self.create(*(build_object("Pod", node, nodeName=node, **spec) for node in nodes))
         for node in nodes:
-            self.wait(lambda node=node: self.fetch(node, "127.0.0.1") == PAGE, f"the pod on {node} runs")
+            eventually(lambda node=node: self.fetch(node, "127.0.0.1") == PAGE, f"the pod on {node} runs")
 
     def read(self, resource: str, path: str) -> str:
         """Return a field of a Kubernetes object by its JSONPath."""
-        return self.fleet.kubectl("get", resource, f"-o=jsonpath={{{path}}}").strip()
+        return self.kubectl("get", resource, f"-o=jsonpath={{{path}}}").strip()
 
     def get_pod_ips(self, node: str) -> list[str]:
         """Return the IP addresses of a node's pod, IPv4 first."""
@@ -124,9 +105,8 @@ class EncryptedCluster:
     def fetch(self, client: str, address: str, port: int = 80) -> str:
         """Request the page from the pod of the node `client`. Return "" on failure."""
         url = f"http://[{address}]:{port}" if ":" in address else f"http://{address}:{port}"
-        seconds = 10 if self.machines else 3
-        command = ("exec", client, "--", "timeout", str(seconds), "wget", "-qO-", url)
-        result = self.fleet.kubectl.try_run(*command, timeout=60 * self.clock_slowdown)
+        command = ("exec", client, "--", "timeout", "3", "wget", "-qO-", url)
+        result = self.kubectl.try_run(*command)
         return result.output if result.ok else ""
 
     def wait_for_traffic(self, client: str, server: str) -> None:
@@ -135,7 +115,7 @@ class EncryptedCluster:
         def is_reachable() -> bool:
             return any(self.fetch(client, address) == PAGE for address in self.get_pod_ips(server)[:1])
 
-        self.wait(is_reachable, f"{client} reaches {server}")
+        eventually(is_reachable, f"{client} reaches {server}")
 
     def verify_encrypted(self, request: Callable[[], str]) -> None:
         """Verify that a request returns the page, which crosses the network only in whole WireGuard packets."""
@@ -164,17 +144,17 @@ class EncryptedCluster:
         self.create(build_object("Service", "web", type="NodePort", selector={"app": server}, ports=[{"port": 80}]))
         port = int(self.read("service/web", ".spec.ports[0].nodePort"))
         address, cluster_ip = self.read(f"pod/{entry}", ".status.hostIP"), self.read("service/web", ".spec.clusterIP")
-        self.wait(lambda: self.fetch(entry, address, port) == PAGE, "the NodePort responds")
+        eventually(lambda: self.fetch(entry, address, port) == PAGE, "the NodePort responds")
         self.verify_encrypted(lambda: self.fetch_from_host(entry, address, port))
         self.verify_encrypted(lambda: self.fetch_from_host(entry, cluster_ip))
 
     def verify_mtu(self, client: str, server: str) -> None:
         """Verify that a pod's largest packet fits through the tunnel."""
-        mtu = int(self.fleet.kubectl("exec", client, "--", "cat", "/sys/class/net/eth0/mtu", timeout=TIMEOUT_SECONDS))
+        mtu = int(self.kubectl("exec", client, "--", "cat", "/sys/class/net/eth0/mtu"))
         assert mtu == int(self.shell(client, "cat /sys/class/net/flannel-wg/mtu"))
         ping = ("ping", "-c1", f"-W{TIMEOUT_SECONDS}", f"-s{mtu - 28}", self.get_pod_ips(server)[0])
         with capture_packets(self.fleet.lab) as packets:
-            self.fleet.kubectl("exec", client, "--", *ping, timeout=TIMEOUT_SECONDS * 2)
+            self.kubectl("exec", client, "--", *ping)
         assert sum(len(packet.data) > mtu for packet in packets if packet.udp_port == WIREGUARD.port) >= 2
 
     def verify_network_policy(self, allowed: str, denied: str, server: str) -> None:
@@ -184,10 +164,10 @@ class EncryptedCluster:
             build_network_policy(server, ingress=[{"from": [{"podSelector": {"matchLabels": {"app": allowed}}}]}])
         )
         for address in self.get_pod_ips(server):
-            self.wait(lambda address=address: not self.fetch(denied, address), "the NetworkPolicy is enforced")
+            eventually(lambda address=address: not self.fetch(denied, address), "the NetworkPolicy is enforced")
             assert self.fetch(allowed, address) == PAGE
             assert self.fetch(denied, address) == ""
-        self.fleet.kubectl("delete", "networkpolicy", server)
+        self.kubectl("delete", "networkpolicy", server)
         self.wait_for_traffic(denied, server)
 
     def verify_lost_interface(self, client: str, server: str) -> None:
@@ -210,7 +190,7 @@ class EncryptedCluster:
         """Remove a node, and verify that it is clean and that the other nodes no longer accept its key."""
         key = self.get_public_key(node)
         assert all(self.list_peers(other)[key] for other in others)
-        self.fleet.kubectl("delete", "pod", node, timeout=TIMEOUT_SECONDS * self.clock_slowdown)
-        self.fairlead("node", "remove", node, "--yes", node)
+        self.kubectl("delete", "pod", node)
+        self.fleet.run("node", "remove", node, "--yes", node)
         assert find_leftovers(lambda script: self.shell(node, script)) == []
-        self.wait(lambda: all(key not in self.list_peers(other) for other in others), "the peer is removed")
+        eventually(lambda: all(key not in self.list_peers(other) for other in others), "the peer is removed")

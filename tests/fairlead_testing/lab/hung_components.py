@@ -6,11 +6,9 @@ The restarts take about five minutes, so a test can do other work between the tw
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import partial
 
-from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab.install import read_agent_log
-from fairlead_testing.lab.bare_servers import BareServers
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.workloads import eventually
 
 COMPONENTS = frozenset(("etcd", "kube-scheduler", "kubelet", "api-proxy"))
 """One component for each kind of probe on a TCP port."""
@@ -25,7 +23,7 @@ class HungComponents:
     runs: dict[str, list[str]]
 
 
-def hang_components(servers: BareServers, node: str) -> HungComponents:
+def hang_components(servers: LabCluster, node: str) -> HungComponents:
     """Stop all processes of some healthy components on a control plane node."""
     hung = HungComponents(node, _inspect_runs(servers, node))
     for component in COMPONENTS:
@@ -34,7 +32,7 @@ def hang_components(servers: BareServers, node: str) -> HungComponents:
     return hung
 
 
-def wait_for_liveness_restarts(servers: BareServers, hung: HungComponents) -> None:
+def wait_for_liveness_restarts(servers: LabCluster, hung: HungComponents) -> None:
     """Wait until the components are healthy again in the same containers, and check the events."""
 
     def has_recovered() -> bool:
@@ -42,12 +40,10 @@ def wait_for_liveness_restarts(servers: BareServers, hung: HungComponents) -> No
         explanation = str(servers.json("why")) if cluster["state"] == "ready" else ""
         return all(f"fairlead-{component}" in explanation for component in COMPONENTS)
 
-    wait_until(
+    eventually(
         has_recovered,
-        description=f"the cluster is ready, with a warning for each hung component on {hung.node}",
-        timeout=RESTART_TIMEOUT_SECONDS,
-        advice=partial(read_agent_log, hung.node),
-        period=10,
+        f"the cluster is ready, with a warning for each hung component on {hung.node}",
+        RESTART_TIMEOUT_SECONDS,
     )
     for component, (container_id, started) in _inspect_runs(servers, hung.node).items():
         assert container_id == hung.runs[component][0]
@@ -56,6 +52,6 @@ def wait_for_liveness_restarts(servers: BareServers, hung: HungComponents) -> No
     assert sorted(event["component"] for event in events if event["kind"] == "container-hung") == sorted(COMPONENTS)
 
 
-def _inspect_runs(servers: BareServers, node: str) -> dict[str, list[str]]:
+def _inspect_runs(servers: LabCluster, node: str) -> dict[str, list[str]]:
     command = "docker inspect --format '{{.Id}} {{.State.StartedAt}}'"
     return {component: servers.shell(node, f"{command} fairlead-{component}").split() for component in COMPONENTS}

@@ -2,16 +2,17 @@
 
 import shlex
 import shutil
+import subprocess
 from contextlib import contextmanager
-from dataclasses import dataclass
+from pathlib import Path
 
 from fairlead_cli.bringup.processes import try_command
-from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.install_servers import parse_firewall_advice
-from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address
-from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS
+from fairlead_testing.lab.cluster import COMPONENTS, LabCluster
+from fairlead_testing.lab.systemd_servers import enable_ufw
+from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS, eventually, wait_for_value
 from fairlead_testing.lab.workstation import Workstation, open_workstation, provide_wheel_and_bundle
 
 # `etcd-disk` measures this machine's disk, which all servers share.
@@ -35,22 +36,33 @@ APP = """
 """
 
 
-@dataclass(frozen=True)
-class InstalledCluster:
-    """A lab's servers, and the user who runs `fairlead` and `kubectl` against them."""
+class InstalledCluster(LabCluster):
+    """A lab's servers, and the user who runs `fairlead` and `kubectl` against them. `node` has the controller."""
 
-    lab: Lab
-    user: Workstation
+    def __init__(self, lab: Lab, user: Workstation) -> None:
+        super().__init__(lab)
+        self.user = user
+        self.name = "main"
+        self.directory = user.home
+        self.kubeconfig = user.home / ".kube/config"
+        self.expected_components = COMPONENTS - {"cri-dockerd"} | {"containerd"}
+
+    def start(self, program: str, *args: str, stdin: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
+        """Start a program as the workstation's user."""
+        return self.user.start(shlex.join((program, *args)), stdin=stdin)
 
     @property
-    def node(self):
-        """The controller's server."""
-        return self.lab.nodes[0]
+    def spec_file(self) -> Path:
+        """The spec that `fairlead install` has generated."""
+        return self.directory / "cluster.yaml"
+
+    def refresh_kubeconfig(self) -> None:
+        self.run("kubeconfig", self.name, "--merge")
 
     def install(self, program):
         """Enable ufw, and install on all servers. `program` is the command without the hosts."""
-        command = f"{program} {' '.join(self.lab.nodes)} {INSTALL_OPTIONS}"
-        enable_ufw(*self.lab.nodes)
+        command = f"{program} {' '.join(self.nodes)} {INSTALL_OPTIONS}"
+        enable_ufw(*self.nodes)
         self.follow_firewall_advice(command)
         self.adapt_spec_to_full_disk(command)
         self.user.run(command)
@@ -69,15 +81,9 @@ class InstalledCluster:
         disk = shutil.disk_usage(docker.run("info", "--format", "{{.DockerRootDir}}"))
         if disk.free - MAX_INSTALLATION_BYTES > disk.total * KUBELET_MIN_FREE_FRACTION:
             return
-        spec = self.user.home / "cluster.yaml"
+        spec = self.spec_file
         self.user.interrupt(command, "… Cluster", when=spec.exists)
         spec.write_text(spec.read_text() + LOW_EVICTION_THRESHOLDS)
-
-    def run_sample_pod(self):
-        """Create the pod of nginx-test-pod.yaml, and check that it resolves a Service's name."""
-        self.user.run("kubectl apply -f nginx-test-pod.yaml")
-        self.user.run("kubectl wait pod/nginx-test --for=condition=Ready --timeout=5m")
-        self.user.run("kubectl exec nginx-test -- getent hosts kubernetes")
 
     def start_app(self):
         """Create a Deployment, a volume, a Service and an Ingress, all named `web`. It is safe to repeat."""
@@ -88,35 +94,19 @@ class InstalledCluster:
 
     def fetch(self, node, port=80):
         """Return the response to an HTTP request from this machine to a server, or curl's error."""
-        url = f"http://{get_server_address(self.lab, node)}:{port}"
+        url = f"http://{self.address(node)}:{port}"
         result = try_command(["curl", "-sS", "--max-time", "3", "--noproxy", "*", url], timeout=60)
         return (result.output + result.errors).strip()
 
-    def wait_for_app(self, *nodes, timeout=300):
+    def wait_for_app(self, *nodes):
         """Wait until the Ingress responds on port 80 of the servers. Default: all servers."""
-        nodes = nodes or self.lab.nodes
-        wait_until(
-            lambda: all(self.fetch(node) == GREETING for node in nodes),
-            description="the Ingress responds",
-            timeout=timeout,
-            advice=lambda: "\n".join([*map(self.fetch, nodes), self.describe()]),
-            period=1,
-        )
+        nodes = nodes or self.nodes
+        wait_for_value(lambda: {node: self.fetch(node) for node in nodes}, dict.fromkeys(nodes, GREETING), 300)
 
     def wait_for_dns(self):
         """Wait until the app's pod resolves the name of its Service."""
-        wait_until(
-            lambda: "web.default.svc" in self.user.read_output("kubectl exec deployment/web -- getent hosts web"),
-            description="cluster DNS responds",
-            timeout=300,
-            advice=self.describe,
-            period=1,
-        )
-
-    def describe(self):
-        """Return the state of the cluster, for a failure message."""
-        commands = ("fairlead status", "kubectl get nodes,pods -A -o wide", "kubectl events -A --types=Warning")
-        return "\n".join(map(self.user.read_output, commands))
+        resolve = ("exec", "deployment/web", "--", "getent", "hosts", "web")
+        eventually(lambda: "web.default.svc" in self.kubectl.try_run(*resolve).output, "cluster DNS responds", 300)
 
 
 @contextmanager

@@ -1,12 +1,12 @@
 """A default installation on three servers, whose first server can be destroyed. A fourth server is the replacement."""
 
 from contextlib import contextmanager
+from functools import partial
 
-from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.installed_cluster import InstalledCluster
 from fairlead_testing.lab.systemd_servers import run_on_server
+from fairlead_testing.lab.workloads import eventually
 from fairlead_testing.lab.workstation import open_workstation, provide_wheel_and_bundle
 
 SSH_OPTIONS = "--sudo-password-file password -y"
@@ -20,22 +20,14 @@ def install_three_servers(name):
         if (bundle := user.home / "fairlead.tar").exists():
             cluster.install("fairlead install --bundle fairlead.tar")
             bundle.unlink()
-        for node in cluster.lab.nodes[1:]:
-            wait_for(cluster, f"{node} can take over", lambda node=node: can_take_over(node))
+        for node in cluster.nodes[1:]:
+            eventually(partial(can_take_over, node), f"{node} can take over", 400)
         yield cluster
 
 
 def can_take_over(node):
     has_image = run_on_server(node, "docker images --quiet fairlead/controller")
     return has_image and run_on_server(node, "find /var/lib/fairlead -path '*/controller/*.enc'")
-
-
-def wait_for(cluster, description, condition):
-    return wait_until(condition, description=description, timeout=400, advice=cluster.describe, period=3)
-
-
-def cut_power(node):
-    docker.run("kill", node)
 
 
 def format_takeover(node):

@@ -18,23 +18,22 @@ from fairlead_cli.lab.names import AddonSet, Lab, PodRuntime
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.shipped_files import ROOT
 from fairlead_controller.api.dependencies import get_agent_image
-from fairlead_testing.lab.bare_servers import run_bare_servers
-from fairlead_testing.lab.fault_lab import COMPONENTS, FaultLab, get_container_ids, run_lab_command
-from fairlead_testing.lab.pod_runtime import COMPONENTS_BY_RUNTIME
+from fairlead_testing.lab.cluster import COMPONENTS, LabCluster, get_container_ids
+from fairlead_testing.lab.labs import UP_TIMEOUT_SECONDS, lab_command, run_bare_servers
 from fairlead_testing.lab.workloads import eventually
 
 RELEASED_AGENT = "fairlead/agent:0.1.0"
+COMPONENTS_BY_RUNTIME = {"docker": "cri-dockerd", "containerd": "containerd"}
 RELEASED_RUNTIME_TAGS = {"cri-dockerd": ("0.4.0", "0.4.0-1"), "containerd": ("2.4.3",)}
-UP_TIMEOUT_SECONDS, DOWN_TIMEOUT_SECONDS, BUILD_TIMEOUT_SECONDS = 2400.0, 300.0, 900.0
+BUILD_TIMEOUT_SECONDS = 900.0
 
 
-class MixedLab(FaultLab):
+class MixedLab(LabCluster):
     """A lab created by a release. Its node has both the released and the current agent image."""
-
-    components = COMPONENTS - {"network-policies"}
 
     def __init__(self, lab: Lab) -> None:
         super().__init__(lab)
+        self.expected_components = COMPONENTS - {"network-policies"}
         self.older_agent, self.newer_agent = RELEASED_AGENT, get_agent_image()
         built = json.loads(
             _run_command(product_cli.find_executable("fairlead"), "images", "build", "agent", "-o", "json")
@@ -42,7 +41,7 @@ class MixedLab(FaultLab):
         docker.load_archive(self.node, Path(built[0]["archive"]), BUILD_TIMEOUT_SECONDS)
         assert self.older_agent != self.newer_agent
 
-    def is_ready(self) -> bool:
+    def is_node_ready(self) -> bool:
         """Return True: the kubelet's health check already requires the node to be Ready."""
         return True
 
@@ -51,16 +50,16 @@ class MixedLab(FaultLab):
         run_command = (self.lab.directory / "servers" / f"{self.node}.agent").read_text("utf-8")
         assert self.older_agent in run_command
         before = self.newest_event()
-        self.on_server(f"docker rm -f fairlead-agent && {run_command.replace(self.older_agent, image)}")
+        self.shell(self.node, f"docker rm -f fairlead-agent && {run_command.replace(self.older_agent, image)}")
         self.wait_for_event("node-connected", before)
 
     def recreate_cluster(self) -> dict[str, str]:
         """Delete the cluster with its data, create it again, and return the container ID of each component."""
-        self.fairlead("cluster", "delete", self.lab.name, "--yes", self.lab.name, "--destroy-data", timeout=300)
+        self.run("cluster", "delete", self.lab.name, "--yes", self.lab.name, "--destroy-data")
         since = self.server_time()
-        self.fairlead("apply", "-f", str(self.lab.directory / "spec/cluster.yaml"), timeout=600)
+        self.run("apply", "-f", str(self.lab.directory / "spec/cluster.yaml"))
         containers = get_container_ids(self.wait_for_health())
-        assert sorted(self.created_since(since)) == sorted(self.components)
+        assert sorted(self.created_since(since)) == sorted(self.expected_components)
         return containers
 
 
@@ -89,7 +88,7 @@ def run_released_lab(name: str, programs: Path) -> Iterator[MixedLab]:
         _run_command(programs / "fairlead", "lab", "up", "--name", name, "--servers", "1", timeout=UP_TIMEOUT_SECONDS)
         yield MixedLab(Lab(name, 1))
     finally:
-        run_lab_command("down", "--name", name, timeout=DOWN_TIMEOUT_SECONDS)
+        lab_command("down", "--name", name)
 
 
 @contextmanager
@@ -100,7 +99,7 @@ def run_released_fleet(
 
     The servers have the current component images, so nothing is compiled.
     """
-    with run_bare_servers(name, count, runtime=runtime) as servers:
+    with run_bare_servers(Lab(name, count), runtime=runtime) as servers:
         lab, host = servers.lab, network.require_addresses(servers.lab).host
         # Building the current agent deletes other agent images from the cache, so the release's is built afterward.
         [agent] = json.loads(_run_command(programs / "fairlead", "images", "build", "agent", "-o", "json"))
@@ -126,5 +125,5 @@ def run_released_fleet(
         _run_command(*fairlead, "apply", "-f", prepare_spec(lab))
         _run_command(*fairlead, "kubeconfig", name, "--out", lab.kubeconfig)
         mixed = MixedLab(lab)
-        mixed.components = mixed.components.difference(COMPONENTS_BY_RUNTIME.values()) | {component}
+        mixed.expected_components = mixed.expected_components - {"cri-dockerd"} | {component}
         yield mixed

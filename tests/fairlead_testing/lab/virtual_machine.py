@@ -1,20 +1,19 @@
 """Runs a QEMU virtual machine with systemd, cgroup v2 and its own kernel on a lab's network.
 
 The machine receives user data as in a cloud. Tests can read its console and get a root shell through the QEMU guest
-agent, which needs no network.
+agent, which needs no network. The machine needs KVM.
 """
 
 from __future__ import annotations
 
 import base64
 import json
-import re
 import secrets
 import socket
 import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from ipaddress import IPv4Interface
 from pathlib import Path
 from typing import Any
@@ -25,34 +24,16 @@ from fairlead_cli.lab import network
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.debian_disk import CLOUD_INIT, IGNITION, DiskImage, GuestSystem, ensure_debian_disk
 
-BOOT_TIMEOUT_SECONDS = 900.0  # about 20 seconds with KVM
+BOOT_TIMEOUT_SECONDS = 300.0  # a boot takes about 20 seconds
 GUEST_AGENT_TIMEOUT_SECONDS = 10.0
 TAP_PREFIX = "virtual-card"
 ADDRESS_INDEX = 100  # In the lab's subnet, after all servers.
-# These kernel options save an emulated machine work. Page table isolation flushes QEMU's TLB at each system call, and
-# QEMU translates a shared library again for each address at which it is mapped.
-FAST_KERNEL_OPTIONS = "mitigations=off norandmaps init_on_alloc=0 nowatchdog no_timer_check tsc=reliable"
-# Westmere has AES instructions but not AVX, whose emulation is slower than the code that programs use without it.
-EMULATION_ARGS = ("-accel", "tcg,thread=multi,tb-size=1536", "-cpu", "Westmere")
-# Emulation is about 25 times slower than this machine. At the real rate, the periodic work of an idle cluster fills the
-# CPUs, and deadlines expire. A slower clock divides that work and extends every deadline in the guest.
-EMULATED_CLOCK_SLOWDOWN = 8
-# Under emulation, an API server with a normal clock can stall beyond the default 10 seconds. A leader then exits.
-RELAXED_LEADER_ELECTION = {
-    "leader-elect-lease-duration": "60s",
-    "leader-elect-renew-deadline": "50s",
-    "leader-elect-retry-period": "10s",
-}
 
 
 class VirtualMachine:
-    """A running virtual machine. `directory` contains its console log and sockets.
+    """A running virtual machine. `directory` contains its console log and sockets."""
 
-    Timeouts are in seconds of the guest's clock, each of which lasts `clock_slowdown` real seconds.
-    """
-
-    def __init__(self, directory: Path, clock_slowdown: int = 1) -> None:
-        self.clock_slowdown = clock_slowdown
+    def __init__(self, directory: Path) -> None:
         self._directory = directory
 
     @property
@@ -78,9 +59,9 @@ class VirtualMachine:
         result = wait_until(
             get_exit_status,
             description=f"`{script[:60]}` exits",
-            timeout=timeout * self.clock_slowdown,
+            timeout=timeout,
             advice=lambda: self.console,
-            period=self.clock_slowdown,  # the guest logs every request
+            period=1,  # the guest logs every request
         )
         return result.get("exitcode", -1), _decode_output(result, "out-data"), _decode_output(result, "err-data")
 
@@ -103,7 +84,7 @@ class VirtualMachine:
         wait_until(
             is_responding,
             description="the guest agent responds",
-            timeout=BOOT_TIMEOUT_SECONDS * self.clock_slowdown,
+            timeout=BOOT_TIMEOUT_SECONDS,
             advice=lambda: self.console,
             period=1,
         )
@@ -124,7 +105,7 @@ class VirtualMachine:
         return wait_until(
             get_new_boot_id,
             description="the machine boots",
-            timeout=BOOT_TIMEOUT_SECONDS * self.clock_slowdown,
+            timeout=BOOT_TIMEOUT_SECONDS,
             advice=lambda: self.console,
             period=1,
         )
@@ -133,7 +114,7 @@ class VirtualMachine:
         """Send one command to the guest agent. Raises OSError if the guest agent is not running."""
         sync_id = secrets.randbelow(2**31)  # responses before this ID belong to earlier commands
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(GUEST_AGENT_TIMEOUT_SECONDS * self.clock_slowdown)
+            connection.settimeout(GUEST_AGENT_TIMEOUT_SECONDS)
             connection.connect(str(self._directory / "agent.sock"))
             for name, parameters in (("guest-sync", {"id": sync_id}), (command, arguments)):
                 connection.sendall(json.dumps({"execute": name, "arguments": parameters}).encode() + b"\n")
@@ -155,28 +136,6 @@ class BootConfig:
     kernel: str = ""
     cpus: int = 2
     memory: str = "3G"
-    clock_slowdown: int = 1
-
-
-def choose_clock_slowdown() -> int:
-    """Return how many real seconds a guest's second lasts after `slow_clock_if_emulated`."""
-    return EMULATED_CLOCK_SLOWDOWN if _select_accelerator() == EMULATION_ARGS else 1
-
-
-def slow_clock_if_emulated(boot_config: BootConfig) -> BootConfig:
-    """Slow the clock of an emulated guest, by overstating the frequency of its time stamp counter (TSC).
-
-    The guest's time of day falls behind. With a controller outside the guest, the guest rejects new certificates after
-    about 68 minutes. They are backdated by only one hour.
-    """
-    if choose_clock_slowdown() == 1:
-        return boot_config
-    # QEMU passes this machine's TSC to the guest. Unlike "cpu MHz", BogoMIPS is always twice its frequency.
-    bogomips = re.findall(r"^bogomips\s*: (\S+)", Path("/proc/cpuinfo").read_text(encoding="ascii"), re.MULTILINE)[0]
-    khz = round(float(bogomips) / 2 * 1000 * EMULATED_CLOCK_SLOWDOWN)
-    # The timer devices keep their real rate. Without a periodic tick, each timer would fire early dozens of times.
-    kernel = f"{boot_config.kernel} tsc_early_khz={khz} nohz=off highres=off"
-    return replace(boot_config, kernel=kernel, clock_slowdown=EMULATED_CLOCK_SLOWDOWN)
 
 
 def prepare_cloud_init_boot(directory: Path, seed: Mapping[str, str]) -> BootConfig:
@@ -192,8 +151,7 @@ def prepare_cloud_init_boot(directory: Path, seed: Mapping[str, str]) -> BootCon
 def prepare_ignition_boot(directory: Path, config: str, name: str, address: str) -> BootConfig:
     """Return a boot configuration that passes an Ignition config, hostname and CIDR address through QEMU.
 
-    It suits a single boot, because no boot loader removes `ignition.firstboot` afterward. It uses one CPU, which is
-    enough to join. With two emulated CPUs on a busy machine, the kernel has panicked.
+    It suits a single boot, because no boot loader removes `ignition.firstboot` afterward.
     """
     network_unit = f"[Match]\nName=eth0\n[Network]\nAddress={address}\nLinkLocalAddressing=no\n"
     args: list[str] = []
@@ -204,7 +162,7 @@ def prepare_ignition_boot(directory: Path, config: str, name: str, address: str)
     # Ignition enables units through presets, which systemd applies only at first boot. The first-boot prompts must be
     # disabled.
     systemd = f"systemd.condition_first_boot=yes systemd.firstboot=no systemd.hostname={name}"
-    return BootConfig(IGNITION, tuple(args), f"ignition.firstboot ignition.platform.id=qemu {systemd}", cpus=1)
+    return BootConfig(IGNITION, tuple(args), f"ignition.firstboot ignition.platform.id=qemu {systemd}")
 
 
 def prepare_server_boot(system: GuestSystem, *disks: Path) -> BootConfig:
@@ -243,7 +201,7 @@ def run_virtual_machine(
             _build_qemu_command(directory, disk, boot_config, index), stdin=subprocess.DEVNULL, stdout=log, stderr=log
         )
         try:
-            yield VirtualMachine(directory, boot_config.clock_slowdown)
+            yield VirtualMachine(directory)
         finally:
             process.kill()
             process.wait(timeout=30)
@@ -252,7 +210,7 @@ def run_virtual_machine(
 def _build_qemu_command(directory: Path, disk: DiskImage, boot_config: BootConfig, index: int) -> list[str]:
     """Build the QEMU command line. Disk writes survive reboots but not the QEMU process."""
     return [
-        *("qemu-system-x86_64", "-nodefaults", "-display", "none", *_select_accelerator()),
+        *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-accel", "kvm", "-cpu", "max"),
         *(
             "-m",
             boot_config.memory,
@@ -263,7 +221,7 @@ def _build_qemu_command(directory: Path, disk: DiskImage, boot_config: BootConfi
             "-initrd",
             str(disk.initrd),
         ),
-        *("-append", f"root=/dev/vda rw console=ttyS0 net.ifnames=0 {FAST_KERNEL_OPTIONS} {boot_config.kernel}"),
+        *("-append", f"root=/dev/vda rw console=ttyS0 net.ifnames=0 {boot_config.kernel}"),
         *("-serial", f"file:{directory / 'console.log'}"),
         *("-drive", _format_drive(disk.root)),
         *boot_config.qemu_args,
@@ -284,13 +242,14 @@ def _format_drive(disk: Path) -> str:
     return f"file={disk},format=raw,if=virtio,snapshot=on,cache=unsafe,discard=unmap"
 
 
-def _select_accelerator() -> tuple[str, ...]:
-    """Return QEMU's arguments for KVM if it is usable, or else emulation, which is much slower.
-
-    /dev/kvm alone is not enough: PVM runs only kernels that were built for it.
-    """
-    has_kvm = any(Path("/sys/module", module).exists() for module in ("kvm_amd", "kvm_intel"))
-    return ("-accel", "kvm", "-cpu", "max") if has_kvm and Path("/dev/kvm").exists() else EMULATION_ARGS
+def require_kvm() -> None:
+    """Fail unless KVM is usable. /dev/kvm alone is not enough: PVM runs only kernels that were built for it."""
+    has_module = any(Path("/sys/module", module).exists() for module in ("kvm_amd", "kvm_intel"))
+    if not (has_module and Path("/dev/kvm").exists()):
+        raise StepError(
+            "the virtual machine tests need KVM, but /dev/kvm or the kvm_intel or kvm_amd module is missing",
+            "Run them on a physical machine, or on a virtual machine with nested virtualization",
+        )
 
 
 @contextmanager

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from fairlead_cli.builder.builder import ImageBuilder
-from fairlead_cli.lab.names import Lab
+from fairlead_cli.lab.names import Lab, PodRuntime
 from fairlead_controller.model.cluster_spec import LocalStorage
-from fairlead_testing.lab.history_lab import HistoryLab, run_history_lab
+from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.labs import run_bare_servers
 from fairlead_testing.lab.workloads import build_pvc, eventually
 from fairlead_testing.s3_server import S3Server
 from fairlead_testing.small_disk import create_loop_device
@@ -33,20 +34,19 @@ class Disk:
 
 
 @contextmanager
-def run_volume_lab(names: Lab, disks: Sequence[Disk]) -> Iterator[HistoryLab]:
-    """Run a cluster in which every node runs pods. With FAIRLEAD_KEEP_LABS set, an existing lab continues."""
+def run_volume_lab(names: Lab, disks: Sequence[Disk]) -> Iterator[LabCluster]:
+    """Run a containerd cluster in which every node runs pods."""
     ImageBuilder().build(["restic"])  # a lab includes optional images only if they are cached
-    with run_history_lab(names, can_reuse=True) as lab:
-        if not names.kubeconfig.exists():
-            for disk in disks:
-                _mount_disk(lab, disk)
-            lab.join()
-            lab.apply_file(lab.write_spec(**SPEC))
-            lab.refresh_kubeconfig()
+    with run_bare_servers(names, PodRuntime.CONTAINERD) as lab:
+        for disk in disks:
+            _mount_disk(lab, disk)
+        lab.join()
+        lab.spec_fields = SPEC
+        lab.apply()
         yield lab
 
 
-def _mount_disk(lab: HistoryLab, disk: Disk) -> None:
+def _mount_disk(lab: LabCluster, disk: Disk) -> None:
     with create_loop_device(disk.kind, 1024 * disk.gibibytes) as device:
         mount_device(lab, disk.node, device, VOLUMES_DIRECTORY)
     if disk.has_kubelet:
@@ -56,13 +56,13 @@ def _mount_disk(lab: HistoryLab, disk: Disk) -> None:
         lab.shell(disk.node, f"mount --make-shared {KUBELET_DIRECTORY}")
 
 
-def mount_device(lab: HistoryLab, node: str, device: str, directory: str) -> None:
+def mount_device(lab: LabCluster, node: str, device: str, directory: str) -> None:
     """Mount a loop device of this machine on a node, until the node stops."""
     lab.shell(node, f"[ -e {device} ] || mknod {device} b 7 {device.removeprefix('/dev/loop')}")
     lab.shell(node, f"mount --mkdir {device} {directory}")
 
 
-def set_bucket(lab: HistoryLab, s3: S3Server, endpoint: str = "") -> None:
+def set_bucket(lab: LabCluster, s3: S3Server, endpoint: str = "") -> None:
     """Configure the fleet's S3 storage. `endpoint` is the URL of a proxy for the server."""
     options = ("--endpoint", endpoint or s3.endpoint, "--credentials-file", str(s3.credentials_file))
     lab.run("backup", "set-s3", s3.build_url("fleet"), *options)
@@ -76,29 +76,29 @@ def add_claim(stateful_set: dict[str, Any], name: str) -> dict[str, Any]:
     return stateful_set
 
 
-def start_on_node(lab: HistoryLab, node: str, *stateful_sets: dict[str, Any]) -> None:
+def start_on_node(lab: LabCluster, node: str, *stateful_sets: dict[str, Any]) -> None:
     """Start StatefulSets on a node without pinning their pods to it, and wait until they are ready."""
     others = f"--selector=kubernetes.io/hostname!={node}"
-    lab.kube("cordon", others)
+    lab.kubectl("cordon", others)
     try:
-        lab.kube.apply_objects(*stateful_sets)
+        lab.kubectl.apply_objects(*stateful_sets)
         wait_for_stateful_sets(lab)
     finally:
-        lab.kube("uncordon", others)
+        lab.kubectl("uncordon", others)
 
 
-def wait_for_stateful_sets(lab: HistoryLab) -> None:
+def wait_for_stateful_sets(lab: LabCluster) -> None:
     """Wait until all pods of the default namespace's StatefulSets are ready."""
-    lab.kubectl("rollout", "status", "statefulset", "--timeout=600s", timeout=610)
+    lab.kubectl("rollout", "status", "statefulset", "--timeout=600s")
 
 
-def delete_workloads(lab: HistoryLab) -> None:
+def delete_workloads(lab: LabCluster) -> None:
     """Delete the default namespace's pods and volumes."""
-    lab.kube("delete", "statefulsets,pods,pvc", "--all")
+    lab.kubectl("delete", "statefulsets,pods,pvc", "--all")
     eventually(lambda: not lab.get("pv")["items"], "the volumes are deleted")
 
 
-def change_volumes(lab: HistoryLab, *args: str) -> list[Any]:
+def change_volumes(lab: LabCluster, *args: str) -> list[Any]:
     """Run a `fairlead volume` command that must succeed, and return its operations."""
     operations: list[Any] = lab.run_json("volume", *args, "--yes")["operations"]
     return operations

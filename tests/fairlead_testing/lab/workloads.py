@@ -1,25 +1,18 @@
-"""Helpers for running workloads on a lab cluster: spec changes, Kubernetes objects and connectivity tests."""
+"""Builders for Kubernetes objects, connectivity probes, and the wait for a condition."""
 
 from __future__ import annotations
 
 import http.client
-import json
 from contextlib import closing
-from dataclasses import dataclass
-from functools import partial
-from pathlib import Path
+from typing import Any
 
 import yaml
 
 from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.lab import product_cli
-from fairlead_cli.lab.names import Lab
-from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.lab.walkthrough import Kubectl
 from fairlead_controller.plan.desired.rendering import deep_merge
 
 TIMEOUT_SECONDS = 180
-CONNECT = "timeout 2 bash -c 'exec 3<>/dev/tcp/{}/{}' 2>/dev/null; echo $?"
+CONNECT = "timeout 2 bash -c 'exec 3<>/dev/tcp/{}/{}' 2>/dev/null && echo 0 || echo $?"
 OPEN, REFUSED, DROPPED = "0", "1", "124"
 KUBE_SYSTEM_SELECTOR = {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}
 DNS_EGRESS_RULE = {
@@ -36,7 +29,10 @@ LOW_EVICTION_THRESHOLDS = """\
 
 
 def eventually(condition, description, seconds=TIMEOUT_SECONDS):
-    """Poll `condition` and return its first true value."""
+    """Poll `condition` and return its first true value.
+
+    An exception ends the wait. Do not wait for a result that a successful command has already promised.
+    """
     return wait_until(condition, description=description, timeout=seconds, advice=lambda: "", period=0.5)
 
 
@@ -51,43 +47,9 @@ def wait_for_value(read, expected, seconds=60):
     )
 
 
-def apply_spec(lab, **overrides):
-    """Apply the lab's spec with the overrides merged in, and assert success."""
-    result = product_cli.try_fairlead(
-        lab, "apply", "-f", str(write_spec(lab, **overrides)), timeout=2 * TIMEOUT_SECONDS
-    )
-    assert result.ok, result.output + result.errors
-
-
-def write_spec(lab, **overrides):
-    """Write the lab's spec with the overrides merged in, and return its path."""
-    base_path = prepare_spec(lab)
-    path = base_path.with_name("tried.yaml")
-    path.write_text(json.dumps(deep_merge(yaml.safe_load(base_path.read_text()), {"spec": overrides})))
-    return path
-
-
 def extend_spec(text: str, fields: str) -> str:
     """Return a spec with `fields`, a YAML mapping, merged recursively into its `spec` section."""
     return yaml.safe_dump(deep_merge(yaml.safe_load(text), {"spec": yaml.safe_load(fields) or {}}), sort_keys=False)
-
-
-def get_addon_states(lab):
-    """Return the state and message of each add-on from `fairlead status`."""
-    [cluster] = json.loads(product_cli.try_fairlead(lab, "status", "-o", "json").output)["clusters"]
-    return {item["name"]: f"{item['state']} {item.get('message', '')}".strip() for item in cluster["addons"]}
-
-
-def wait_for_ready_cluster(lab):
-    """Wait until `fairlead status` reports the cluster as ready."""
-    run_status = partial(product_cli.try_fairlead, lab, "status")
-    wait_until(
-        lambda: json.loads(run_status("-o", "json").output)["clusters"][0]["state"] == "ready",
-        description="the cluster is ready",
-        timeout=TIMEOUT_SECONDS,
-        advice=lambda: run_status().output,
-        period=1,
-    )
 
 
 def build_connect_script(targets: dict[str, tuple[str, int]]) -> str:
@@ -173,49 +135,26 @@ def build_http_route(name, host):
     )
 
 
-@dataclass(frozen=True)
-class KubectlUser:
-    """Runs kubectl as the cluster admin in a namespace, or with the given kubeconfig."""
+def build_template(name: str, **options: Any) -> dict[str, Any]:
+    """Build a pod template, with the options of `build_pod`."""
+    return {"metadata": {"labels": {"app": name}}, "spec": build_pod(name, **options)["spec"]}
 
-    lab: Lab
-    namespace: str = ""
-    kubeconfig: Path | None = None
 
-    def attempt(self, *args, stdin=None):
-        scope = f"--kubeconfig={self.kubeconfig}" if self.kubeconfig else f"--namespace={self.namespace}"
-        return Kubectl(self.lab).try_run(scope, *args, stdin=stdin, timeout=TIMEOUT_SECONDS + 10)
+def build_stateful_set(name: str, **options: Any) -> dict[str, Any]:
+    """Build a StatefulSet whose pod `NAME-0` mounts the PVC `data-NAME-0` at /data."""
+    template = build_template(name, **options)
+    template["spec"]["containers"][0].setdefault("volumeMounts", []).append({"name": "data", "mountPath": "/data"})
+    spec = {"serviceName": name, "selector": {"matchLabels": {"app": name}}, "template": template}
+    return build_object("StatefulSet", name, "apps/v1", volumeClaimTemplates=[build_pvc("data")], **spec)
 
-    def __call__(self, *args, stdin=None):
-        result = self.attempt(*args, stdin=stdin)
-        assert result.ok, result.errors
-        return result.output.strip()
 
-    def apply_objects(self, *objects):
-        """Apply objects and wait until the pods among them are ready."""
-        eventually(lambda: self.attempt("get", "serviceaccount", "default").ok, "the default ServiceAccount exists")
-        self("apply", "-f", "-", stdin="".join(map(json.dumps, objects)))
-        if pods := [f"pod/{item['metadata']['name']}" for item in objects if item["kind"] == "Pod"]:
-            self("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_SECONDS}s", *pods)
-
-    def read(self, resource, path):
-        """Wait until a JSONPath field of a resource is set, and return it."""
-        return eventually(
-            lambda: self.attempt("get", resource, f"-o=jsonpath={{{path}}}").output, f"{resource} has {path}"
-        )
-
-    def get_ip_address(self, resource):
-        return self.read(
-            resource, ".status.podIP" if resource.startswith("pod/") else ".status.loadBalancer.ingress[0].ip"
-        )
-
-    def run_in(self, pod, script):
-        return self("exec", pod, "--", "bash", "-c", script)
-
-    def connect(self, pod, host, port=80):
-        """Open a TCP connection from a pod and return OPEN, REFUSED or DROPPED."""
-        return self.run_in(pod, CONNECT.format(host, port))
-
-    def list_runtimes(self):
-        """Return the pod runtime of each node, ordered by node name."""
-        versions = self.read("nodes", ".items[*].status.nodeInfo.containerRuntimeVersion")
-        return [version.partition(":")[0] for version in versions.split()]
+def build_admin_binding(user: str) -> dict[str, Any]:
+    """Build a ClusterRoleBinding to `cluster-admin` that is named after its user."""
+    group = "rbac.authorization.k8s.io"
+    return {
+        "apiVersion": f"{group}/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": user},
+        "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"apiGroup": group, "kind": "User", "name": user}],
+    }

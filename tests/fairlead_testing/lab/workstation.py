@@ -55,8 +55,7 @@ class Workstation:
             env=env,
             text=True,
             **account,
-            **streams,
-            **options,
+            **(streams | options),
         )
 
     def run(self, line, code=0, is_quiet=False):

@@ -1,4 +1,4 @@
-"""The Kubernetes objects of the upgrade lab: stored data, and a Deployment that must stay available."""
+"""The Kubernetes objects of the upgrade benchmark: stored data, and a Deployment that must stay available."""
 
 from __future__ import annotations
 
@@ -62,11 +62,5 @@ def build_web_objects(workers: Sequence[str]) -> list[dict[str, Any]]:
     return [
         build_object("Deployment", WEB, "apps/v1", replicas=2, selector=selector, template=template),
         build_service(WEB),
-        build_web_budget(min_available=1),
+        build_object("PodDisruptionBudget", WEB, "policy/v1", minAvailable=1, selector=selector),
     ]
-
-
-def build_web_budget(min_available: int) -> dict[str, Any]:
-    """Build the PodDisruptionBudget of the Deployment. With 2, no pod can ever be evicted."""
-    selector = {"matchLabels": {"app": WEB}}
-    return dict(build_object("PodDisruptionBudget", WEB, "policy/v1", minAvailable=min_available, selector=selector))

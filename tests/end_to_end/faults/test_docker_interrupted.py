@@ -19,14 +19,9 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.lab import product_cli
-from fairlead_testing.lab.fault_lab import FaultLab
-
-from .conftest import RunningLab
-
-pytestmark = [
-    # The controller process is meant to outlive the call that starts it.
-    pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning"),
-]
+from fairlead_testing.lab.cluster import LabCluster, Runs
+from fairlead_testing.lab.controller_process import kill_controller, start_controller
+from fairlead_testing.lab.workloads import eventually
 
 NAME, IMAGE = "break-me", "fairlead/kubelet:v1.37.2"
 PRINT_LOOP = "while :; do echo talks; sleep 0.1; done"
@@ -44,68 +39,45 @@ COMMANDS = {
 }
 
 
-@pytest.fixture(scope="module")
-def faults(docker_lab: RunningLab) -> FaultLab:
-    fault_lab = FaultLab(docker_lab.lab)
-    fault_lab.components -= {"network-policies"}  # this lab has no add-ons
-    return fault_lab
-
-
 @pytest.fixture(autouse=True)
-def printing_container(faults: FaultLab) -> Iterator[None]:
+def printing_container(lab: LabCluster, before: Runs) -> Iterator[None]:
     """Run a container that prints continuously, and remove it after the test."""
-    remove_test_objects(faults)
-    faults.on_server(f'docker run -d --name {NAME} --entrypoint sh {IMAGE} -c "{PRINT_LOOP}"')
+    remove_test_objects(lab)
+    lab.shell(lab.node, f'docker run -d --name {NAME} --entrypoint sh {IMAGE} -c "{PRINT_LOOP}"')
     yield
-    remove_test_objects(faults)
+    remove_test_objects(lab)
 
 
-@pytest.fixture(scope="module", autouse=True)
-def reconnected_nodes(docker_lab: RunningLab, faults: FaultLab) -> Iterator[None]:
-    """Wait after the last test until both nodes are connected, because the second node also lost its controller."""
-    yield
-    faults.until(lambda: docker_lab.fairlead("docker", "ps", "--all").ok, "both nodes respond")
-
-
-def wait_until_healthy(faults: FaultLab) -> None:
-    """Wait until all components run and the controller reports them as healthy."""
-    faults.until(lambda: not faults.list_unhealthy(), "everything is healthy")
-    faults.until_runs(lambda runs: True, "all components are running")
-
-
-def remove_test_objects(faults: FaultLab) -> None:
-    faults.on_server(
-        f"docker rm -fv $(docker ps -aqf name=^{NAME}) 2>/dev/null; docker rmi -f {NAME}:built 2>/dev/null; true"
+def remove_test_objects(lab: LabCluster) -> None:
+    lab.shell(
+        lab.node,
+        f"docker rm -fv $(docker ps -aqf name=^{NAME}) || true; docker rmi -f {NAME}:built || true",
     )
 
 
-def kill_controller(faults: FaultLab) -> None:
-    faults.kill_controller()
+def kill_agent(lab: LabCluster) -> None:
+    lab.shell(lab.node, "kill -9 $(docker inspect --format '{{.State.Pid}}' fairlead-agent)")
 
 
-def kill_agent(faults: FaultLab) -> None:
-    faults.on_server("kill -9 $(docker inspect --format '{{.State.Pid}}' fairlead-agent)")
+def kill_dockerd(lab: LabCluster) -> None:
+    lab.shell(lab.node, "pkill -KILL -x dockerd")
 
 
-def kill_dockerd(faults: FaultLab) -> None:
-    faults.on_server("pkill -KILL -x dockerd")
-
-
-KILLS: dict[str, Callable[[FaultLab], None]] = {
-    "controller": kill_controller,
+KILLS: dict[str, Callable[[LabCluster], None]] = {
+    "controller": lambda lab: kill_controller(lab.lab),
     "agent": kill_agent,
     "dockerd": kill_dockerd,
 }
 
 
 @contextmanager
-def generate_events(faults: FaultLab) -> Iterator[None]:
+def generate_events(lab: LabCluster) -> Iterator[None]:
     """Generate Docker events on the node continuously, so that `events` has output."""
     stop = threading.Event()
 
     def exec_repeatedly() -> None:
         while not stop.wait(0.3):
-            faults.script_succeeds(f"docker exec {NAME} true")
+            lab.try_shell(lab.node, f"docker exec {NAME} true")
 
     thread = threading.Thread(target=exec_repeatedly)
     thread.start()
@@ -116,9 +88,9 @@ def generate_events(faults: FaultLab) -> Iterator[None]:
         thread.join()
 
 
-def survives_restart(faults: FaultLab, process: subprocess.Popen[bytes]) -> bool:
+def survives_restart(lab: LabCluster, process: subprocess.Popen[bytes]) -> bool:
     """Return whether the command continues with the restarted dockerd. If it does, stop it with SIGINT."""
-    faults.until(lambda: faults.script_succeeds("docker version >/dev/null 2>&1"), "the new dockerd responds")
+    eventually(lambda: lab.try_shell(lab.node, "docker version >/dev/null 2>&1").ok, "the new dockerd responds")
     assert process.stdout is not None
     while select.select([process.stdout], [], [], 0)[0] and os.read(process.stdout.fileno(), 65536):
         pass  # Discard the output from before the restart.
@@ -140,36 +112,36 @@ def read_output(process: subprocess.Popen[bytes]) -> bytes:
 @pytest.mark.parametrize("killed", KILLS)
 @pytest.mark.parametrize("command", COMMANDS)
 def test_interrupted_stream_fails_quickly_with_a_clear_error(
-    faults: FaultLab, tmp_path: Path, command: str, killed: str
+    lab: LabCluster, tmp_path: Path, command: str, killed: str
 ) -> None:
     (tmp_path / "Dockerfile").write_text(f"FROM {IMAGE}\nRUN sleep 3600\n", encoding="utf-8")
-    args = [arg.format(node=f"--node={faults.node}", context=tmp_path) for arg in COMMANDS[command]]
-    argv = [str(product_cli.find_executable("fairlead")), "--context", faults.lab.name, "docker", *args]
+    args = [arg.format(node=f"--node={lab.node}", context=tmp_path) for arg in COMMANDS[command]]
+    argv = [str(product_cli.find_executable("fairlead")), "--context", lab.name, "docker", *args]
     streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(argv, **streams) as process:  # type: ignore[call-overload]
         try:
-            with generate_events(faults):
+            with generate_events(lab):
                 assert read_output(process)
-            KILLS[killed](faults)
+            KILLS[killed](lab)
             start_time = time.monotonic()
-            if (command, killed) == MAY_SURVIVE and survives_restart(faults, process):
+            if (command, killed) == MAY_SURVIVE and survives_restart(lab, process):
                 return
             _, stderr = process.communicate(timeout=EXIT_TIMEOUT_SECONDS)
             elapsed = time.monotonic() - start_time
         finally:
             process.kill()
             if killed == "controller":
-                faults.start_controller()
+                start_controller(lab.lab)
     assert process.returncode not in (0, 130), stderr
     assert stderr.decode().lstrip().startswith("Error: "), stderr
     assert "→ " in stderr.decode()
     assert elapsed < EXIT_TIMEOUT_SECONDS / 2
-    wait_until_healthy(faults)
-    faults.until(lambda: can_read_logs(faults), "logs can be read again")
-    assert faults.on_server(f"docker inspect --format '{{{{.RestartCount}}}}' {NAME}").strip() == "0"
+    lab.wait_for_health()
+    eventually(lambda: can_read_logs(lab), "logs can be read again")
+    assert lab.shell(lab.node, f"docker inspect --format '{{{{.RestartCount}}}}' {NAME}").strip() == "0"
 
 
-def can_read_logs(faults: FaultLab) -> bool:
+def can_read_logs(lab: LabCluster) -> bool:
     """Return whether a command succeeds through the controller, the agent and dockerd."""
-    result = product_cli.try_fairlead(faults.lab, "docker", "logs", "--tail", "1", "--node", faults.node, NAME)
+    result = lab.fairlead("docker", "logs", "--tail", "1", "--node", lab.node, NAME)
     return result.ok and result.output == "talks\n"

@@ -21,7 +21,7 @@ _STARTUP_HOOK = f"""\
 import sys
 
 if "serve" in sys.orig_argv:
-    sys.path.append({str(Path(__file__).parents[3])!r})
+    sys.path.append({str(Path(__file__).parents[2])!r})
     from {__name__} import shorten_first_certificates
 
     shorten_first_certificates()

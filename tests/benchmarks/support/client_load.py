@@ -14,7 +14,7 @@ from uuid import uuid4
 
 from fairlead_testing.lab.busy_client import ApiServerClient
 from fairlead_testing.lab.busy_cluster import PROXY
-from fairlead_testing.lab.upgrade.server_network import enter_server_network
+from fairlead_testing.lab.server_network import enter_server_network
 
 NAMESPACE = "busy"
 CONFIG_MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"

@@ -1,1 +1,0 @@
-"""Helpers for the lab tests and benchmarks of key rotation."""
