@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
 
 from benchmarks.support.measurement import Measurement, compare_timings
-from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import recovery_guide
 from fairlead_testing.lab.cluster import LabCluster
@@ -72,7 +71,5 @@ def _restore_by_script(cluster: LabCluster, snapshot: str) -> None:
     """Copy the snapshot to every node and follow the manual procedure."""
     nodes, path = cluster.nodes, cluster.directory / f"copy-{uuid4().hex}.db"
     cluster.run("snapshot", "export", snapshot, "--out", str(path))
-    recovery_guide.run_script(nodes, "mkdir -p /var/lib/etcd/snapshots")
-    for node in nodes:
-        docker.run("cp", str(path), f"{node}:/var/lib/etcd/snapshots/{path.name}", timeout=60)
+    recovery_guide.copy_snapshot(nodes, path)
     recovery_guide.restore_etcd(nodes, path.stem)

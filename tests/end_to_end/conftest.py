@@ -7,10 +7,13 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from fairlead_cli.lab.names import Lab
-from fairlead_testing.lab.cluster import LabCluster
+from fairlead_testing.lab.cluster import SAMPLE_POD, LabCluster
 from fairlead_testing.lab.installed_cluster import InstalledCluster, install_from_bundle
+from fairlead_testing.lab.kubectl import Kubectl
 from fairlead_testing.lab.labs import UP_TIMEOUT_SECONDS, lab_command, run_lab
 from fairlead_testing.lab.virtual_machine import require_kvm
+
+INSTALLED_LAB = Lab("installed", 3)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -53,9 +56,24 @@ def docker_lab() -> Iterator[LabCluster]:
 
 @pytest.fixture(scope="session")
 def installed() -> Iterator[InstalledCluster]:
-    """One server with systemd and ufw after `fairlead install`, removed at the end of the session."""
-    with install_from_bundle(Lab("installed", 1)) as cluster:
+    """Three servers with systemd and ufw after `fairlead install`, removed at the end of the session."""
+    with install_from_bundle(INSTALLED_LAB) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="session")
+def admin(installed: InstalledCluster) -> Kubectl:
+    """kubectl for the installation with a static kubeconfig, which saves a start of the credential plugin per call."""
+    path = installed.directory / "admin.kubeconfig"
+    installed.run("kubeconfig", installed.name, "--static", "--out", str(path))
+    return installed.kubectl.with_kubeconfig(path)
+
+
+@pytest.fixture(scope="session")
+def sample_pod(installed: InstalledCluster) -> str:
+    """The name of the pod of nginx-test-pod.yaml, which runs on the installation."""
+    installed.run_sample_pod()
+    return SAMPLE_POD
 
 
 @pytest.fixture

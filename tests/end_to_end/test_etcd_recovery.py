@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import recovery_guide
 from fairlead_testing.lab.cluster import LabCluster
@@ -51,12 +50,6 @@ def export_snapshot(servers: LabCluster, directory: Path) -> Path:
     return directory / f"{name}.db"
 
 
-def copy_snapshot(servers: LabCluster, snapshot: Path) -> None:
-    for node in CONTROL_PLANE:
-        servers.shell(node, "mkdir -p /var/lib/etcd/snapshots")
-        docker.run("cp", str(snapshot), f"{node}:/var/lib/etcd/snapshots/", timeout=60)
-
-
 def wait_for_api(servers: LabCluster) -> None:
     servers.refresh_kubeconfig()
     eventually(lambda: servers.kubectl.try_run("get", "--raw", "/readyz").ok, "the API server is ready", 300)
@@ -89,7 +82,7 @@ def test_restore_of_a_missing_snapshot_leaves_the_data_in_place(servers: LabClus
 def test_repeated_restore_of_a_snapshot_from_before_the_replacement(servers: LabCluster, old_snapshot: Path) -> None:
     servers.kubectl("create", "namespace", "after-replacement")
     revision = read_revision(servers)
-    copy_snapshot(servers, old_snapshot)
+    recovery_guide.copy_snapshot(CONTROL_PLANE, old_snapshot)
 
     recovery_guide.restore_etcd(CONTROL_PLANE, old_snapshot.stem, last_step=6)
     recovery_guide.restore_etcd(CONTROL_PLANE, old_snapshot.stem)

@@ -8,7 +8,7 @@ import pytest
 from fairlead_agent.pod_network.node_firewall_rules import TABLE
 from fairlead_cli.lab.host import docker
 from fairlead_testing.agent.firewall_network import create_host
-from fairlead_testing.lab.systemd_servers import get_server_address, run_on_server
+from fairlead_testing.lab.systemd_servers import run_on_server
 from fairlead_testing.lab.workloads import eventually
 
 SERVER_ADDRESSES = {4: "203.0.113.1", 6: "2001:db8:60::1"}
@@ -49,7 +49,7 @@ async def find_reachable_ports(installed):
     """Try every listening socket from a new network namespace, at all addresses where the socket could be reachable."""
     node = installed.node
     sockets = list_listening_sockets(node)
-    targets = (get_server_address(installed.lab, node), *SERVER_ADDRESSES.values())
+    targets = (installed.address(node), *SERVER_ADDRESSES.values())
     tcp_ports = {port for protocol, _, port in sockets if protocol == "tcp"} | {port for _, port in INGRESS_PORTS}
     udp_ports = {port for protocol, address, port in sockets if protocol == "udp" and not address.is_loopback}
     datagrams = [

@@ -1,4 +1,4 @@
-"""The default installation on a server with systemd, whose firewall is reloaded and which is shut down."""
+"""The first server of the default installation, whose firewall is reloaded and which is shut down."""
 
 import json
 
@@ -7,10 +7,8 @@ import pytest
 from fairlead_agent.pod_network.node_firewall_rules import TABLE as NODE_FIREWALL_TABLE
 from fairlead_testing.lab.installed_cluster import GREETING
 from fairlead_testing.lab.systemd_servers import power_off, power_on, run_on_server
-from fairlead_testing.lab.workloads import eventually, wait_for_value
+from fairlead_testing.lab.workloads import OPEN, eventually, wait_for_value
 from fairlead_wire.protocol.conditions import INGRESS_HOST_PORTS
-
-pytestmark = pytest.mark.timeout(1800)
 
 SHUTDOWN_LOG = "/var/lib/shutdown-test/log"
 # The client needs longer to stop than the 5 seconds that logind allows by default. The image's stop signal is SIGQUIT.
@@ -23,6 +21,7 @@ spec:
   template:
     metadata: {labels: {app: client}}
     spec:
+      nodeSelector: {kubernetes.io/hostname: NODE}
       volumes: [{name: out, hostPath: {path: /var/lib/shutdown-test, type: DirectoryOrCreate}}]
       containers:
       - name: client
@@ -45,64 +44,63 @@ ip -n outside address add 198.51.100.2/30 dev eth0
 ip -n outside link set eth0 up
 systemd-run --property NetworkNamespacePath=/run/netns/outside systemd-socket-activate --accept --listen 80 true
 """
+DAMAGES = {
+    "firewall": "systemctl restart nftables",
+    "routing": """
+        sysctl -w net.ipv4.ip_forward=0
+        for cidr in {pod_cidrs}; do ip route flush root $cidr; done
+        ip link set flannel.1 down
+    """,
+}
 
 
 @pytest.fixture(scope="module")
-def cluster(installed):
+def cluster(installed, admin):
+    """The installation with the app on any node, and with a client on the first node."""
     installed.start_app()
-    (installed.user.home / "client.yaml").write_text(WORKLOADS)
-    installed.user.run("kubectl apply -f client.yaml")
-    installed.user.run("kubectl rollout status deployment/client --timeout=5m")
+    admin("apply", "-f", "-", stdin=WORKLOADS.replace("NODE", installed.node))
+    admin("rollout", "status", "deployment/client", "--timeout=5m")
     run_on_server(installed.node, f"[ ! -e /run/netns/outside ] || exit 0{OUTSIDE_HOST}")
-    wait_for_traffic(installed)
+    wait_for_traffic(installed, admin)
     return installed
 
 
-def can_connect(cluster, deployment, host):
-    script = f"timeout 3 bash -c ': </dev/tcp/{host}/80' 2>/dev/null && echo open || true"
-    return "open" in cluster.user.run(f'kubectl exec deployment/{deployment} -- sh -c "{script}"')
+def can_connect(admin, deployment, host):
+    return admin.connect(f"deployment/{deployment}", host) == OPEN
 
 
-def find_broken_traffic(cluster):
+def find_broken_traffic(cluster, admin):
     checks = {
         "node firewall": lambda: NODE_FIREWALL_TABLE in run_on_server(cluster.node, "nft list tables"),
         "Ingress": lambda: cluster.fetch(cluster.node) == GREETING,
-        "DNS and Services": lambda: can_connect(cluster, "client", "web"),
-        "egress": lambda: can_connect(cluster, "client", "198.51.100.2"),
-        "NetworkPolicy": lambda: not can_connect(cluster, "web", "client"),
+        "DNS and Services": lambda: can_connect(admin, "client", "web"),
+        "egress": lambda: can_connect(admin, "client", "198.51.100.2"),
+        "NetworkPolicy": lambda: not can_connect(admin, "web", "client"),
     }
     return next((name for name, check in checks.items() if not check()), "")
 
 
-def wait_for_traffic(cluster):
-    wait_for_value(lambda: find_broken_traffic(cluster), "")
+def wait_for_traffic(cluster, admin):
+    wait_for_value(lambda: find_broken_traffic(cluster, admin), "")
 
 
-def list_container_ids(cluster):
-    return cluster.user.run("kubectl get pods -o jsonpath='{..containerStatuses[*].containerID}'")
+def list_container_ids(admin):
+    return admin("get", "pods", "-o=jsonpath={..containerStatuses[*].containerID}")
 
 
-@pytest.mark.parametrize(
-    "damage",
-    [
-        pytest.param("systemctl restart nftables", id="firewall"),
-        pytest.param(
-            "sysctl -w net.ipv4.ip_forward=0; ip route flush root 10.244.0.0/16; ip link set flannel.1 down",
-            id="routing",
-        ),
-    ],
-)
-def test_traffic_returns_without_restarting_pods(cluster, damage):
-    containers = list_container_ids(cluster)
-    run_on_server(cluster.node, damage)
-    wait_for_traffic(cluster)
-    assert list_container_ids(cluster) == containers
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_traffic_returns_without_restarting_pods(cluster, admin, damage):
+    containers = list_container_ids(admin)
+
+    run_on_server(cluster.node, DAMAGES[damage].format(pod_cidrs=admin.read("nodes", ".items[*].spec.podCIDR")))
+
+    wait_for_traffic(cluster, admin)
+    assert list_container_ids(admin) == containers
 
 
 def test_status_reports_a_blocked_ingress_port(cluster):
     def is_reported():
-        output = cluster.user.start("fairlead status -o json").communicate(timeout=60)[0]
-        return json.dumps(INGRESS_HOST_PORTS) in output
+        return json.dumps(INGRESS_HOST_PORTS) in cluster.fairlead("status", "-o", "json").output
 
     assert not is_reported()
     rule = "OUTPUT -p tcp --dport 443 -m addrtype --dst-type LOCAL -j RETURN"
@@ -113,7 +111,7 @@ def test_status_reports_a_blocked_ingress_port(cluster):
         run_on_server(cluster.node, f"iptables -t nat -D {rule}")
 
 
-def test_pods_stop_gracefully_and_return_with_enough_open_files(cluster):
+def test_pods_stop_gracefully_and_return_with_enough_open_files(cluster, admin):
     node = cluster.node
     run_on_server(
         node,
@@ -132,4 +130,4 @@ def test_pods_stop_gracefully_and_return_with_enough_open_files(cluster):
     assert NODE_FIREWALL_TABLE in run_on_server(node, "nft list tables")
     assert "kubelet" in run_on_server(node, "systemd-inhibit --list")
     # Since this boot, Docker has the soft limit of Docker 29.
-    assert int(cluster.user.run("kubectl exec deployment/web -- sh -c 'ulimit -n'")) > 1024
+    assert int(admin.run_when_started("deployment/client", "ulimit -n")) > 1024

@@ -1,4 +1,4 @@
-"""Cluster DNS, queried from a pod through the standard resolver."""
+"""The custom DNS zone of the lab's spec, and CoreDNS's validation of zone files."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from base64 import b64encode
 from collections.abc import Mapping
 from io import BytesIO
 from pathlib import Path
-
-import pytest
 
 from fairlead_agent.pod_network.dns import encode_query
 from fairlead_cli.shipped_files import SPEC
@@ -25,36 +23,8 @@ def resolve_in_pod(lab: LabCluster, pod: str, name: str) -> set[str]:
     return {line.split()[0] for line in output.splitlines()}
 
 
-@pytest.mark.parametrize("name", ["kubernetes", "kubernetes.default", "kubernetes.default.svc.cluster.local"])
-def test_pod_resolves_the_kubernetes_service(lab: LabCluster, pod: str, name: str) -> None:
-    assert resolve_in_pod(lab, pod, name) == {"10.96.0.1"}
-
-
-def test_pod_resolves_a_service_in_another_namespace(lab: LabCluster, pod: str) -> None:
-    assert resolve_in_pod(lab, pod, "kube-dns.kube-system") == {"10.96.0.10"}
-
-
 def test_pod_resolves_names_from_the_zone_file(lab: LabCluster, pod: str) -> None:
     assert resolve_in_pod(lab, pod, "www.example.internal") == {"192.0.2.80"}
-
-
-def test_pod_resolves_external_names(lab: LabCluster, pod: str) -> None:
-    # Use the hostname of this image's apt mirror, which `fairlead lab walk` also needs.
-    find_mirror = "grep -rhoE 'https?://[^/ ]+' /etc/apt/sources.list /etc/apt/sources.list.d | head -n 1"
-    external_host = lab.kubectl("exec", pod, "--", "sh", "-c", f"{find_mirror} 2>/dev/null").strip().rpartition("/")[2]
-    assert resolve_in_pod(lab, pod, external_host)
-
-
-def test_a_pod_reaches_a_service_by_its_name(lab: LabCluster, pod: str) -> None:
-    lab.kubectl("delete", "service", pod, "--ignore-not-found")
-    lab.kubectl("expose", "pod", pod, "--port=8080", "--target-port=80")
-    try:
-        request = f"exec 3<>/dev/tcp/{pod}.default/8080; printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3"
-        retry = f"for try in $(seq 50); do ({request}) && exit 0; sleep 0.2; done; exit 1"
-        page = lab.kubectl("exec", pod, "--", "bash", "-c", retry)
-    finally:
-        lab.kubectl("delete", "service", pod)
-    assert "Welcome to nginx!" in page
 
 
 def list_nodes_that_resolve(lab: LabCluster, name: str, address: str) -> set[str]:

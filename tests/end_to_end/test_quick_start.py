@@ -1,4 +1,4 @@
-"""A new user's first steps on the lab: the sample pod and everyday Docker commands."""
+"""A new user's first steps on the default installation: the sample pod, an Ingress and everyday Docker commands."""
 
 from __future__ import annotations
 
@@ -7,44 +7,82 @@ from collections.abc import Iterator
 
 import pytest
 
-from fairlead_testing.lab.cluster import LabCluster
-from fairlead_testing.lab.labs import lab_command
+from fairlead_controller.plan import catalog
+from fairlead_testing.lab.installed_cluster import InstalledCluster
 
 CONTAINER = "quick-start"
-IMAGE = "fairlead/kubelet:v1.37.2"  # every node has this image, and it contains a shell
-SCRIPT = "trap 'exit 0' TERM; echo started; while :; do sleep 0.1; done"
+SCRIPT = "trap 'exit 0' TERM QUIT; echo started; while :; do sleep 0.1; done"
+POLICY_FILE = "/var/lib/fairlead/policy.json"
+
+
+def test_every_server_is_a_ready_control_plane_node(installed: InstalledCluster) -> None:
+    nodes = installed.get("nodes", "--selector=node-role.kubernetes.io/control-plane")["items"]
+
+    assert [node["metadata"]["name"] for node in nodes] == installed.nodes
+    for node in nodes:
+        assert {item["type"]: item["status"] for item in node["status"]["conditions"]}["Ready"] == "True"
+        assert node["status"]["nodeInfo"]["kubeletVersion"] == catalog.DEFAULT_VERSION
+        assert installed.components(node["metadata"]["name"]) == sorted(installed.expected_components)
+
+
+def test_sample_pod_runs_on_containerd_in_a_systemd_scope(installed: InstalledCluster, sample_pod: str) -> None:
+    pod = installed.get("pod", sample_pod)
+    runtime, _, container_id = pod["status"]["containerStatuses"][0]["containerID"].partition("://")
+
+    assert runtime == "containerd"
+    installed.shell(pod["spec"]["nodeName"], f"systemctl is-active cri-containerd-{container_id}.scope")
+
+
+def test_ingress_responds_on_every_server_while_ufw_is_enabled(installed: InstalledCluster) -> None:
+    for node in installed.nodes:
+        assert "-P INPUT DROP" in installed.shell(node, "iptables -S INPUT")
+
+    installed.start_app()
+    installed.wait_for_app()
+
+
+def test_default_node_policy_allows_only_read_only_docker_commands(installed: InstalledCluster) -> None:
+    rows = installed.run("docker", "ps", "--all", "-f", "name=^fairlead-kubelet$").splitlines()[1:]
+    assert [row.split()[0] for row in rows] == installed.nodes
+
+    refused = installed.fairlead("docker", "exec", "--node", installed.node, "--fairlead", "fairlead-agent", "true")
+    assert (refused.ok, "node policy" in refused.errors) == (False, True)
+
+
+def restart_agent(installed: InstalledCluster, node: str) -> None:
+    last_event = installed.newest_event()
+    installed.shell(node, "docker restart fairlead-agent")
+    installed.wait_for_event("node-connected", last_event)
 
 
 @pytest.fixture
-def worker(lab: LabCluster) -> Iterator[str]:
-    """The name of a worker node. The test's container is removed from it afterward."""
-    node = lab.nodes[-1]
+def open_node(installed: InstalledCluster) -> Iterator[str]:
+    """A node whose policy allows all Docker commands during the test."""
+    node = installed.nodes[1]
+    installed.shell(node, f"""echo '{{"docker": "full"}}' >{POLICY_FILE}""")
+    restart_agent(installed, node)
     yield node
-    lab.shell(node, f"docker rm --force {CONTAINER}")
+    installed.shell(node, f"docker rm --force {CONTAINER}; rm {POLICY_FILE}")
+    restart_agent(installed, node)
 
 
-def test_the_sample_pod_is_created_changed_and_deleted(lab: LabCluster) -> None:
-    """`fairlead lab walk` does this with kubectl and nginx-test-pod.yaml."""
-    result = lab_command("walk")
-    assert result.returncode == 0, result.stdout + result.stderr
-    assert "nginx-test" not in lab.kubectl("get", "pods", "--output=name")
-
-
-def test_everyday_docker_commands_manage_a_container_on_a_node(lab: LabCluster, worker: str) -> None:
+def test_everyday_docker_commands_manage_a_container_on_a_node(installed: InstalledCluster, open_node: str) -> None:
     def docker(command: str, *args: str) -> str:
-        result = lab.fairlead("docker", command, "--node", worker, *args)
-        assert result.ok, result.errors
-        return result.output.strip()
+        return installed.run("docker", command, "--node", open_node, *args).strip()
 
-    container_id = docker(
-        "run", "-d", "--name", CONTAINER, "-e", "WORD=hello", "--entrypoint", "sh", IMAGE, "-c", SCRIPT
-    )
-    assert lab.shell(worker, f"docker ps -q --no-trunc -f name=^{CONTAINER}$").strip() == container_id
+    def list_ids() -> list[str]:
+        return installed.shell(open_node, f"docker ps -aq --no-trunc -f name=^{CONTAINER}$").split()
+
+    docker("pull", "nginx")
+    assert "nginx:latest" in docker("images", "--format", "{{.Repository}}:{{.Tag}}").splitlines()
+    options = ("-d", "--name", CONTAINER, "-e", "WORD=hello", "--entrypoint", "sh")
+    container_id = docker("run", *options, "nginx", "-c", SCRIPT)
+    assert list_ids() == [container_id]
     assert docker("ps", "-f", f"name=^{CONTAINER}$", "--format", "{{.Names}}") == CONTAINER
-    assert IMAGE in docker("images", "--format", "{{.Repository}}:{{.Tag}}").splitlines()
     assert docker("exec", CONTAINER, "sh", "-c", "echo $WORD") == "hello"
+
     assert docker("stop", CONTAINER) == CONTAINER
     assert docker("logs", CONTAINER) == "started"
     assert json.loads(docker("inspect", CONTAINER))[0]["State"]["Status"] == "exited"
     assert docker("rm", CONTAINER) == CONTAINER
-    assert lab.shell(worker, f"docker ps -aq -f name=^{CONTAINER}$").strip() == ""
+    assert list_ids() == []

@@ -7,6 +7,7 @@ import shlex
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from textwrap import dedent
 
 from fairlead_cli.bringup.processes import CommandResult
@@ -43,6 +44,13 @@ def run_script(nodes: Sequence[str], script: str) -> list[str]:
     for node, result in zip(nodes, results, strict=True):
         assert result.ok, f"{node}: {script}\n{result.output}{result.errors}"
     return [result.output.strip().rpartition("\n")[2] for result in results]
+
+
+def copy_snapshot(nodes: Sequence[str], snapshot: Path) -> None:
+    """Copy an exported snapshot to where the restore expects it. Its name is the file's stem."""
+    run_script(nodes, "mkdir -p /var/lib/etcd/snapshots")
+    for node in nodes:
+        docker.run("cp", str(snapshot), f"{node}:/var/lib/etcd/snapshots/")
 
 
 def prepare_restore(nodes: Sequence[str], snapshot: str) -> str:
