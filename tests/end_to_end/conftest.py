@@ -10,7 +10,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.cluster import SAMPLE_POD, LabCluster
 from fairlead_testing.lab.installed_cluster import InstalledCluster, install_from_bundle
 from fairlead_testing.lab.kubectl import Kubectl
-from fairlead_testing.lab.labs import UP_TIMEOUT_SECONDS, lab_command, run_lab
+from fairlead_testing.lab.labs import UP_TIMEOUT_SECONDS, lab_command
 from fairlead_testing.lab.virtual_machine import require_kvm
 
 INSTALLED_LAB = Lab("installed", 3)
@@ -45,13 +45,6 @@ def lab() -> LabCluster:
     result = lab_command("up")
     assert result.returncode == 0, result.stdout + result.stderr
     return LabCluster(Lab())
-
-
-@pytest.fixture(scope="session")
-def docker_lab() -> Iterator[LabCluster]:
-    """A two-node lab for the `fairlead docker` tests."""
-    with run_lab(Lab("docker", 2), "--addons=none") as cluster:
-        yield cluster
 
 
 @pytest.fixture(scope="session")

@@ -1,4 +1,4 @@
-"""Mutating `fairlead docker` commands on a two-node lab, checked with `docker` on the same nodes."""
+"""Mutating `fairlead docker` commands on Docker 29, checked with `docker` on the same nodes."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ SHELL_ARGS = ("--entrypoint", "sh", IMAGE)
 
 
 @pytest.fixture(autouse=True)
-def clean(docker_lab: LabCluster) -> Iterator[None]:
+def clean(lab: LabCluster) -> Iterator[None]:
     """Remove the test's containers and images before and after each test."""
     script = (
         f"docker rm -fv $(docker ps -aqf name=^{NAME}) || true;"
         f" docker rmi -f $(docker images -q '{NAME}*' | sort -u) || true"
     )
-    for node in docker_lab.nodes:
-        docker_lab.shell(node, script)
+    for node in lab.nodes:
+        lab.shell(node, script)
     yield
-    for node in docker_lab.nodes:
-        docker_lab.shell(node, script)
+    for node in lab.nodes:
+        lab.shell(node, script)
 
 
 def run_docker(lab: LabCluster, verb: str, *args: str) -> CommandResult:
@@ -45,73 +45,72 @@ def inspect_on_node(lab: LabCluster, format: str, name: str = NAME, node: str = 
     return lab.shell(node or lab.node, f"docker inspect -f '{format}' {name}").strip()
 
 
-def test_run_returns_the_output_and_exit_code_of_its_command(docker_lab: LabCluster) -> None:
+def test_run_returns_the_output_and_exit_code_of_its_command(lab: LabCluster) -> None:
     script = "echo out; echo err >&2; exit 7"
-    result = run_docker(docker_lab, "run", "--rm", *SHELL_ARGS, "-c", script)
+    result = run_docker(lab, "run", "--rm", *SHELL_ARGS, "-c", script)
     assert (result.code, result.output, result.errors) == (7, "out\n", "err\n")
-    assert run_docker(docker_lab, "run", "--rm", "--entrypoint", "nosuch", IMAGE).code == 127
-    assert run_docker(docker_lab, "run", "--rm", "--entrypoint", "/etc", IMAGE).code == 126
-    assert run_docker(docker_lab, "run", "--rm", "nosuch.invalid/image").code == 125
+    assert run_docker(lab, "run", "--rm", "--entrypoint", "nosuch", IMAGE).code == 127
+    assert run_docker(lab, "run", "--rm", "--entrypoint", "/etc", IMAGE).code == 126
+    assert run_docker(lab, "run", "--rm", "nosuch.invalid/image").code == 125
 
 
-def test_container_lifecycle_commands_work_on_both_nodes(docker_lab: LabCluster) -> None:
-    nodes = docker_lab.nodes
+def test_container_lifecycle_commands_work_on_all_nodes(lab: LabCluster) -> None:
+    nodes = lab.nodes
     lines_per_node = [f"{node}  {NAME}" for node in nodes]
 
     def list_output_lines(*args: str) -> list[str]:
-        result = docker_lab.fairlead("docker", *args)
+        result = lab.fairlead("docker", *args)
         assert result.ok, result.errors
         return sorted(result.output.splitlines())
 
     run_lines = list_output_lines("run", "-d", "--all", "--name", NAME, "-e", "A=1", *SHELL_ARGS, "-c", LOOP_SCRIPT)
     for line, node in zip(run_lines, nodes, strict=True):
-        assert line == f"{node}  {inspect_on_node(docker_lab, '{{.Id}}', node=node)}"
+        assert line == f"{node}  {inspect_on_node(lab, '{{.Id}}', node=node)}"
     assert list_output_lines("exec", "--all", NAME, "sh", "-c", "echo $A") == [f"{node}  1" for node in nodes]
     assert list_output_lines("stop", "--all", NAME) == lines_per_node
     for node in nodes:
-        assert inspect_on_node(docker_lab, "{{.State.Status}} {{.State.ExitCode}}", node=node) == "exited 9"
+        assert inspect_on_node(lab, "{{.State.Status}} {{.State.ExitCode}}", node=node) == "exited 9"
     assert list_output_lines("start", "--all", NAME) == lines_per_node
     assert list_output_lines("restart", "--all", "-t", "1", NAME) == lines_per_node
     assert [line.split()[0] for line in list_output_lines("ps", "--all", "-f", f"name=^{NAME}$")[1:]] == nodes
-    docker_lab.shell(nodes[1], f"docker rm -f {NAME}")
-    partial_result = docker_lab.fairlead("docker", "start", "--all", NAME)
-    assert (partial_result.code, partial_result.output) == (1, f"{nodes[0]}  {NAME}\n")
-    assert re.match(rf"Error: {nodes[1]}: No such container", partial_result.errors)
-    assert list_output_lines("rm", "-f", "--all", NAME) == lines_per_node[:1]
+    lab.shell(nodes[-1], f"docker rm -f {NAME}")
+    partial_result = lab.fairlead("docker", "start", "--all", NAME)
+    assert (partial_result.code, sorted(partial_result.output.splitlines())) == (1, lines_per_node[:-1])
+    assert re.match(rf"Error: {nodes[-1]}: No such container", partial_result.errors)
+    assert list_output_lines("rm", "-f", "--all", NAME) == lines_per_node[:-1]
 
 
-def test_committed_and_tagged_image_can_be_run(docker_lab: LabCluster) -> None:
-    assert run_docker(docker_lab, "run", "--name", NAME, *SHELL_ARGS, "-c", "echo changed >/file").ok
+def test_committed_and_tagged_image_can_be_run(lab: LabCluster) -> None:
+    assert run_docker(lab, "run", "--name", NAME, *SHELL_ARGS, "-c", "echo changed >/file").ok
     change = 'ENTRYPOINT ["cat", "/file"]'
-    committed = run_docker(docker_lab, "commit", "-m", "why", "-c", change, "--no-pause", NAME, f"{NAME}:one")
-    assert committed.output.strip() == inspect_on_node(docker_lab, "{{.Id}}", f"{NAME}:one")
-    assert run_docker(docker_lab, "tag", f"{NAME}:one", f"{NAME}:two").ok
-    assert docker_lab.shell(docker_lab.node, f"docker run --rm {NAME}:two") == "changed\n"
-    assert run_docker(docker_lab, "run", "--rm", f"{NAME}:two").output == "changed\n"
+    committed = run_docker(lab, "commit", "-m", "why", "-c", change, "--no-pause", NAME, f"{NAME}:one")
+    assert committed.output.strip() == inspect_on_node(lab, "{{.Id}}", f"{NAME}:one")
+    assert run_docker(lab, "tag", f"{NAME}:one", f"{NAME}:two").ok
+    assert lab.shell(lab.node, f"docker run --rm {NAME}:two") == "changed\n"
+    assert run_docker(lab, "run", "--rm", f"{NAME}:two").output == "changed\n"
 
 
-def test_build_runs_on_both_nodes(docker_lab: LabCluster, tmp_path: Path) -> None:
+def test_build_runs_on_all_nodes(lab: LabCluster, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text(f'FROM {IMAGE}\nARG A\nRUN echo "is $A" >/file\nCOPY . /c/\nENTRYPOINT []\n')
     (tmp_path / ".dockerignore").write_text("big\n")
     (tmp_path / "big").write_bytes(bytes(5_000_000))
     (tmp_path / "small").write_text("small\n")
-    result = docker_lab.fairlead("docker", "build", "--all", "-t", NAME, "--build-arg", "A=it", str(tmp_path))
+    result = lab.fairlead("docker", "build", "--all", "-t", NAME, "--build-arg", "A=it", str(tmp_path))
     assert result.code == 0, result.errors
-    for node in docker_lab.nodes:
+    for node in lab.nodes:
         assert f'{node}  Step 3/5 : RUN echo "is $A" >/file' in result.output.splitlines()
         assert (
-            docker_lab.shell(node, f"docker run --rm {NAME} sh -c 'cat /file; cd /c; echo *'")
-            == "is it\nDockerfile small\n"
+            lab.shell(node, f"docker run --rm {NAME} sh -c 'cat /file; cd /c; echo *'") == "is it\nDockerfile small\n"
         )
     (tmp_path / "Dockerfile").write_text(f"FROM {IMAGE}\nRUN exit 3\n")
-    failed = run_docker(docker_lab, "build", str(tmp_path))
+    failed = run_docker(lab, "build", str(tmp_path))
     assert failed.code == 1
     assert "returned a non-zero code: 3" in failed.errors
 
 
-def test_interactive_commands_work_in_a_terminal(docker_lab: LabCluster) -> None:
-    command = (str(product_cli.find_executable("fairlead")), "--context", docker_lab.name, "docker")
-    node_args = ("--node", docker_lab.node)
+def test_interactive_commands_work_in_a_terminal(lab: LabCluster) -> None:
+    command = (str(product_cli.find_executable("fairlead")), "--context", lab.name, "docker")
+    node_args = ("--node", lab.node)
     with run_in_terminal(
         *command, "run", "-it", *node_args, "--name", NAME, *SHELL_ARGS, rows=33, columns=99
     ) as terminal:
@@ -127,7 +126,7 @@ def test_interactive_commands_work_in_a_terminal(docker_lab: LabCluster) -> None
         terminal.read_until(b"sized\r\n")
         terminal.send_keys(b"\x10\x11")
         assert terminal.wait_for_exit()[0] == 0
-    assert inspect_on_node(docker_lab, "{{.State.Status}}") == "running"
+    assert inspect_on_node(lab, "{{.State.Status}}") == "running"
     with run_in_terminal(*command, "exec", "-it", *node_args, NAME, "sh") as terminal:
         terminal.read_until(b"# ")
         terminal.send_keys(b"exit 6\r")
@@ -137,25 +136,25 @@ def test_interactive_commands_work_in_a_terminal(docker_lab: LabCluster) -> None
         assert terminal.wait_for_exit()[0] == 5
 
 
-def test_exec_round_trips_large_binary_input(docker_lab: LabCluster) -> None:
-    assert run_docker(docker_lab, "run", "-d", "--name", NAME, *SHELL_ARGS, "-c", LOOP_SCRIPT).ok
-    command = [str(product_cli.find_executable("fairlead")), "--context", docker_lab.name, "docker", "exec", "-i"]
+def test_exec_round_trips_large_binary_input(lab: LabCluster) -> None:
+    assert run_docker(lab, "run", "-d", "--name", NAME, *SHELL_ARGS, "-c", LOOP_SCRIPT).ok
+    command = [str(product_cli.find_executable("fairlead")), "--context", lab.name, "docker", "exec", "-i"]
     payload = bytes(range(256)) * 40_000
     result = subprocess.run(
-        [*command, "--node", docker_lab.node, NAME, "cat"], input=payload, capture_output=True, timeout=120, check=False
+        [*command, "--node", lab.node, NAME, "cat"], input=payload, capture_output=True, timeout=120, check=False
     )
     assert (result.returncode, result.stdout == payload, result.stderr) == (0, True, b"")
 
 
-def test_managed_containers_are_protected_unless_forced(docker_lab: LabCluster) -> None:
+def test_managed_containers_are_protected_unless_forced(lab: LabCluster) -> None:
     """With `--force`, the container is restarted and an event records the request."""
     managed_container = "fairlead-coredns"
     for args in (("stop", managed_container), ("restart", managed_container), ("rm", "-f", managed_container)):
-        refused = run_docker(docker_lab, *args)
+        refused = run_docker(lab, *args)
         assert refused.code == 1
         assert managed_container in refused.errors
         assert "--fairlead" in refused.errors
-    assert run_docker(docker_lab, "restart", "--force", "-t", "1", managed_container).ok
-    events = json.loads(docker_lab.fairlead("events", "-n", "50", "-o", "json").output)
+    assert run_docker(lab, "restart", "--force", "-t", "1", managed_container).ok
+    events = json.loads(lab.fairlead("events", "-n", "50", "-o", "json").output)
     messages = [event["message"] for event in events if event["kind"] == "docker-called"]
     assert any(re.search(f"restart .*{managed_container}.*forced", message) for message in messages), messages

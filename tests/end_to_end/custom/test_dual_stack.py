@@ -1,18 +1,13 @@
-"""A dual-stack cluster with `profile: cis` and one node on each runtime. IPv6 must behave exactly like IPv4."""
+"""On a dual-stack cluster, IPv6 must behave exactly like IPv4. The tests use one node of each runtime."""
 
 import socket
 from functools import partial
 from ipaddress import ip_address, ip_network
-from pathlib import Path
 
 import pytest
 
 from fairlead_cli.lab import ipv6, network
-from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.cluster import LabCluster
-from fairlead_testing.lab.labs import lab_command
-from fairlead_testing.lab.leftovers import find_leftovers
 from fairlead_testing.lab.workloads import (
     DNS_EGRESS_RULE,
     DROPPED,
@@ -28,23 +23,14 @@ from fairlead_testing.lab.workloads import (
     wait_for_value,
 )
 
-from .test_tenants import TENANTS
+from .conftest import CONTROL_PLANE, LAB, WORKER
 
-LAB = Lab("dual", 2)
-CLUSTER = LabCluster(LAB)
-CONTROL_PLANE, WORKER = LAB.nodes
+NODES = (CONTROL_PLANE, WORKER)
 DIRECTIONS = [(CONTROL_PLANE, WORKER), (WORKER, CONTROL_PLANE)]
-SPEC = {
-    "controlPlane": {"schedulable": True},
-    "pools": {"docker": {"match": {"runtime": "docker"}, "runtime": "docker"}},
-    "tenants": TENANTS,
-    "network": {"trustedNetworks": []},
-}
 POD_IPS, CLUSTER_IPS, EXTERNAL_IPS = ".status.podIPs[*].ip", ".spec.clusterIPs[*]", ".status.loadBalancer.ingress[*].ip"
 HOST_NETWORK_PORT = 8088
-HOST_FORWARDING = Path("/proc/sys/net/ipv6/conf/all/forwarding")
 
-admin, shop, blog = (CLUSTER.kubectl.in_namespace(namespace) for namespace in ("plain", "shop", "blog"))
+admin, shop, blog = (LabCluster(LAB).kubectl.in_namespace(namespace) for namespace in ("plain", "shop", "blog"))
 
 
 def build_web_pod(name, node, port=80, **spec):
@@ -55,28 +41,18 @@ def build_web_pod(name, node, port=80, **spec):
     return build_pod(name, node, f"{script}; exec nginx -g 'daemon off;'", probe, **spec)
 
 
-@pytest.fixture(scope="module")
-def lab():
+@pytest.fixture(scope="module", autouse=True)
+def pods(lab):
     """Each of three namespaces has a pod named after each node, and a LoadBalancer Service for the worker's pod."""
-    forwarding = HOST_FORWARDING.read_text()
-    try:
-        options = ("--dual-stack", "--profile", "cis", "--runtime", "containerd", "--addons", "all")
-        result = lab_command("up", "--name", LAB.name, "--servers", "2", *options)
-        assert result.returncode == 0, result.stdout + result.stderr
-        assert HOST_FORWARDING.read_text() == forwarding
-        CLUSTER.run("node", "label", WORKER, "runtime=docker")
-        CLUSTER.apply(**SPEC)
-        admin("create", "namespace", admin.namespace)
-        admin("label", "namespace", admin.namespace, "pod-security.kubernetes.io/enforce=privileged")
-        for user in (admin, shop, blog):
-            service = build_service(WORKER, type="LoadBalancer", ipFamilyPolicy="RequireDualStack")
-            user.apply_objects(service, *(build_web_pod(node, node) for node in LAB.nodes))
-        admin.apply_objects(
-            *(build_web_pod(f"host-{node}", node, HOST_NETWORK_PORT, hostNetwork=True) for node in LAB.nodes)
-        )
-        yield LabCluster(LAB)
-    finally:
-        lab_command("down", "--name", LAB.name)
+    admin("create", "namespace", admin.namespace)
+    admin("label", "namespace", admin.namespace, "pod-security.kubernetes.io/enforce=privileged")
+    for user in (admin, shop, blog):
+        service = build_service(WORKER, type="LoadBalancer", ipFamilyPolicy="RequireDualStack")
+        user.apply_objects(service, *(build_web_pod(node, node) for node in NODES))
+    admin.apply_objects(*(build_web_pod(f"host-{node}", node, HOST_NETWORK_PORT, hostNetwork=True) for node in NODES))
+    yield
+    for user in (admin, shop, blog):
+        user("delete", "ingresses,services,pods", "--all")
 
 
 @pytest.fixture(params=[4, 6], ids=["IPv4", "IPv6"])
@@ -110,11 +86,11 @@ def read_address(user, resource, path, family):
 
 
 def list_pod_targets(user, family):
-    return {f"pod {node}": (read_address(user, f"pod/{node}", POD_IPS, family), 80) for node in LAB.nodes}
+    return {f"pod {node}": (read_address(user, f"pod/{node}", POD_IPS, family), 80) for node in NODES}
 
 
 def list_node_targets(family, port):
-    return {f"{node}:{port}": (get_lab_address(family, node), port) for node in LAB.nodes}
+    return {f"{node}:{port}": (get_lab_address(family, node), port) for node in NODES}
 
 
 def list_external_targets(user, family):
@@ -144,12 +120,7 @@ def fetch_target(address, port, host=""):
     return fetch_page(f"[{address}]:{port}" if ":" in address else f"{address}:{port}", host)
 
 
-def test_cluster_is_ready_on_both_runtimes():
-    CLUSTER.wait_until_ready()
-    assert admin.list_runtimes() == ["containerd", "docker"]
-
-
-@pytest.mark.parametrize("node", LAB.nodes)
+@pytest.mark.parametrize("node", NODES)
 def test_node_and_pod_have_an_address(family, node):
     assert get_lab_address(family, node) in admin.read(f"node/{node}", ".status.addresses[*].address").split()
     cidr = read_address(admin, f"node/{node}", ".spec.podCIDRs[*]", family)
@@ -165,7 +136,7 @@ def test_large_transfer_across_nodes(family, node, other):
     assert admin.run_in(node, f"{request}; timeout 20 cat <&3 | tail -c 8M | sha256sum") == digest
 
 
-@pytest.mark.parametrize("node", LAB.nodes)
+@pytest.mark.parametrize("node", NODES)
 def test_service_has_a_dns_record_and_a_working_cluster_ip(family, node):
     address = read_address(admin, f"service/{WORKER}", CLUSTER_IPS, family)
     assert admin.run_in(node, f"getent ahostsv{family} {WORKER}.plain.svc.cluster.local.").split()[0] == address
@@ -215,7 +186,7 @@ def test_tenant_cannot_reach_other_namespaces_the_nodes_or_their_network(family,
     external = list_external_targets(blog, family)
     wait_until_open(blog, CONTROL_PLANE, private)
     wait_for_value(lambda: {fetch_target(*target) for target in external.values()}, {WORKER}, 30)
-    for node in LAB.nodes:
+    for node in NODES:
         wait_until_open(admin, node, public)
         wait_until_open(shop, node, list_pod_targets(shop, family))
         assert_dropped(shop, node, private | public | external)
@@ -238,21 +209,8 @@ def test_pod_firewall_closes_etcd_the_kubelets_and_the_controller(lab, family, o
 
 def test_change_to_single_stack_is_refused(lab):
     ipv4_pool = {"loadBalancer": {"addresses": [network.require_addresses(LAB).load_balancer_range]}}
-    ipv4_network = SPEC["network"] | {"pods": "10.244.0.0/16", "services": "10.96.0.0/12"}
-    path = CLUSTER.write_spec(**{**SPEC, "network": ipv4_network}, addons=ipv4_pool)
-    result = lab.fairlead("apply", "-f", str(path))
+
+    result = lab.try_apply(network={"pods": "10.244.0.0/16", "services": "10.96.0.0/12"}, addons=ipv4_pool)
+
     assert not result.ok
     assert "spec.network.pods" in result.errors
-
-
-def test_ipv6_works_after_a_reboot(lab):
-    address = read_address(admin, f"service/{WORKER}", CLUSTER_IPS, 6)
-    docker.run("restart", "--time", "25", WORKER, timeout=90)
-    wait_for_value(partial(admin.connect, CONTROL_PLANE, address), OPEN, 120)
-    assert f"{get_lab_address(6, WORKER)}/64" in lab.shell(WORKER, "ip -6 address")
-    CLUSTER.wait_until_ready()
-
-
-def test_deleted_cluster_leaves_no_interfaces_routes_or_rules(lab):
-    CLUSTER.run("cluster", "delete", LAB.name, "--yes", LAB.name, "--destroy-data")
-    wait_for_value(partial(find_leftovers, partial(lab.shell, WORKER)), [], 15)

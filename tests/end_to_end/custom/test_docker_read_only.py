@@ -1,17 +1,15 @@
-"""Read-only `fairlead docker` commands on a two-node lab, compared with `docker` on the same node."""
+"""Read-only `fairlead docker` commands on Docker 29, compared with `docker` on the same node."""
 
 from __future__ import annotations
 
 import json
 import re
-import subprocess
 import time
 from collections.abc import Iterator
 
 import pytest
 
 from fairlead_cli.bringup.processes import CommandResult
-from fairlead_cli.lab import product_cli
 from fairlead_testing.lab.cluster import LabCluster
 
 NAME = "read-me"
@@ -23,18 +21,18 @@ SCRIPT = "echo out; echo err >&2; echo more; exec sleep 3600"
 
 
 @pytest.fixture(scope="module")
-def read_me(docker_lab: LabCluster) -> Iterator[str]:
-    """The name of a container that runs on both nodes and has written logs. Every node has its image."""
-    for node in docker_lab.nodes:
-        docker_lab.shell(node, USE_CLASSIC_TABLE)
-        docker_lab.shell(
+def read_me(lab: LabCluster) -> Iterator[str]:
+    """The name of a container that runs on every node and has written logs. Every node has its image."""
+    for node in lab.nodes:
+        lab.shell(node, USE_CLASSIC_TABLE)
+        lab.shell(
             node,
             f"docker rm -f {NAME}; docker run -d --name {NAME} --label kind=read -p 127.0.0.1::80 "
             f"-v read-me-data:/data --entrypoint sh {IMAGE} -c '{SCRIPT}'",
         )
     yield NAME
-    for node in docker_lab.nodes:
-        docker_lab.shell(node, f"docker rm -fv {NAME}; docker volume rm read-me-data")
+    for node in lab.nodes:
+        lab.shell(node, f"docker rm -fv {NAME}; docker volume rm read-me-data")
 
 
 def parse_table(text: str) -> list[list[str]]:
@@ -67,75 +65,64 @@ def assert_matches_docker(lab: LabCluster, command: str, node: str = "") -> str:
         f"logs -t --since 24h {NAME}",
     ],
 )
-def test_output_matches_docker(docker_lab: LabCluster, command: str) -> None:
+def test_output_matches_docker(lab: LabCluster, command: str) -> None:
     """A sample only: tests/integration/api compares all commands and options on one Docker Engine."""
-    for node in docker_lab.nodes:
-        assert_matches_docker(docker_lab, command, node)
+    for node in lab.nodes:
+        assert_matches_docker(lab, command, node)
 
 
 @pytest.mark.usefixtures("read_me")
-def test_logs_keep_stdout_and_stderr_separate(docker_lab: LabCluster) -> None:
-    result = docker_lab.fairlead("docker", "logs", "--node", docker_lab.node, NAME)
+def test_logs_keep_stdout_and_stderr_separate(lab: LabCluster) -> None:
+    result = lab.fairlead("docker", "logs", "--node", lab.node, NAME)
     assert (result.output, result.errors) == ("out\nmore\n", "err\n")
 
 
 @pytest.mark.usefixtures("read_me")
-def test_commands_cover_both_nodes_at_once(docker_lab: LabCluster) -> None:
-    nodes = docker_lab.nodes
-    ps_lines = docker_lab.fairlead("docker", "ps", "--all", "-f", f"name=^{NAME}$").output.splitlines()
+def test_commands_cover_all_nodes_at_once(lab: LabCluster) -> None:
+    nodes = lab.nodes
+    ps_lines = lab.fairlead("docker", "ps", "--all", "-f", f"name=^{NAME}$").output.splitlines()
     assert [line.split()[0] for line in ps_lines] == ["NODE", *nodes]
-    logs = docker_lab.fairlead("docker", "logs", "--cluster", docker_lab.name, NAME).output
+    logs = lab.fairlead("docker", "logs", "--cluster", lab.name, NAME).output
     assert sorted(logs.splitlines()) == sorted(f"{node}  {word}" for node in nodes for word in ("out", "more"))
-    entries = json.loads(docker_lab.fairlead("docker", "images", "--all", "-o", "json").output)
+    entries = json.loads(lab.fairlead("docker", "images", "--all", "-o", "json").output)
     assert [entry["node"] for entry in entries] == nodes
     assert all(IMAGE in [tag for image in entry["images"] for tag in image["tags"]] for entry in entries)
 
 
-def test_ps_marks_managed_containers(docker_lab: LabCluster) -> None:
-    output = docker_lab.fairlead("docker", "ps", "--node", docker_lab.node).output
+def test_ps_marks_managed_containers(lab: LabCluster) -> None:
+    output = lab.fairlead("docker", "ps", "--node", lab.node).output
     assert re.search(r"PORTS +FAIRLEAD +NAMES$", output.splitlines()[0])
     assert re.search(r" kubelet +fairlead-kubelet$", output, re.MULTILINE)
     assert re.search(r" agent +fairlead-agent$", output, re.MULTILINE)
 
 
 @pytest.mark.usefixtures("read_me")
-def test_stats_prints_a_row_for_each_node(docker_lab: LabCluster) -> None:
-    lines = docker_lab.fairlead("docker", "stats", "--all", "--no-stream", NAME).output.splitlines()
+def test_stats_prints_a_row_for_each_node(lab: LabCluster) -> None:
+    lines = lab.fairlead("docker", "stats", "--all", "--no-stream", NAME).output.splitlines()
     assert lines[0].split()[:3] == ["NODE", "CONTAINER", "ID"]
-    for line, node in zip(lines[1:], docker_lab.nodes, strict=True):
+    for line, node in zip(lines[1:], lab.nodes, strict=True):
         assert re.match(rf"{node} +[0-9a-f]{{12}} +{NAME} +\d+\.\d\d% +\d.*iB / \d.*iB +\d", line)
 
 
-def test_a_log_is_followed_as_it_is_written(docker_lab: LabCluster) -> None:
-    node, name = docker_lab.node, "read-me-now"
+def test_a_log_is_followed_as_it_is_written(lab: LabCluster) -> None:
+    node, name = lab.node, "read-me-now"
     script = "echo one; while [ ! -e /go ]; do sleep 0.1; done; echo two; exec sleep 3600"
     start = f"docker run -d --name {name} --entrypoint sh {IMAGE} -c '{script}'"
-    docker_lab.shell(docker_lab.node, f"docker rm -f {name}; {start}")
-    command = [
-        str(product_cli.find_executable("fairlead")),
-        "--context",
-        "docker",
-        "docker",
-        "logs",
-        "-f",
-        "--node",
-        node,
-        name,
-    ]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+    lab.shell(lab.node, f"docker rm -f {name}; {start}")
+    with lab.start("fairlead", "docker", "logs", "-f", "--node", node, name) as process:
         try:
             assert process.stdout is not None
             assert process.stdout.readline() == "one\n"
-            docker_lab.shell(docker_lab.node, f"docker exec {name} sh -c ': > /go'")
+            lab.shell(lab.node, f"docker exec {name} sh -c ': > /go'")
             start_time = time.monotonic()
             assert process.stdout.readline() == "two\n"
             assert time.monotonic() - start_time < 5
         finally:
             process.kill()
-            docker_lab.shell(docker_lab.node, f"docker rm -f {name}")
+            lab.shell(lab.node, f"docker rm -f {name}")
 
 
-def test_missing_container_is_reported(docker_lab: LabCluster) -> None:
-    result: CommandResult = docker_lab.fairlead("docker", "logs", "--node", docker_lab.node, "none")
+def test_missing_container_is_reported(lab: LabCluster) -> None:
+    result: CommandResult = lab.fairlead("docker", "logs", "--node", lab.node, "none")
     assert result.code == 1
-    assert re.match(rf"Error: {docker_lab.node}: .*none.*\n  → ", result.errors)
+    assert re.match(rf"Error: {lab.node}: .*none.*\n  → ", result.errors)
