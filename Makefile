@@ -17,7 +17,7 @@ MINIMUM_COVERAGE = 80
 COMPILE_LOCK = $(VENV)/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
   --no-emit-index-url --no-header --upgrade
 
-.PHONY: help lab lab-down lab-engine images test fast-tests test-all suites coverage check vulncheck bench proto reference docs constraints clean FORCE
+.PHONY: help lab lab-down lab-engine images test fast-tests release-check suites results coverage check vulncheck bench proto reference docs constraints clean FORCE
 
 help:            ## List the targets
 	@grep -hE '^[a-z%-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/%:/NAME:/; s/:[^#]*##/\t/' | expand -t 20
@@ -41,14 +41,15 @@ test: $(VENV)/ready       ## Run the static checks and the fast tests (3 to 6 mi
 fast-tests: $(VENV)/ready
 	$(SUITES) run fast $(ARGS)
 
-test-%: $(VENV)/ready FORCE ## Run one suite or part, such as test-e2e or test-faults
-	@if [[ " $$($(SUITES) names needs_engine) " == *" $* "* ]]; then $(MAKE) images; fi
+test-%: $(VENV)/ready FORCE ## Run one suite or part, such as test-e2e or test-soak
+	@if [[ " $$($(SUITES) engine-names) " == *" $* "* ]]; then $(MAKE) images; fi
 	$(SUITES) run $* $(ARGS)
 
-test-all: $(VENV)/ready   ## Run `make test` and every suite in turn, continuing after failures
-	@failed=; \
-	for target in test $$(printf 'test-%s ' $$($(SUITES) names in_test_all)); do $(MAKE) $$target || failed+=" $$target"; done; \
-	if [[ $$failed ]]; then echo "Failed:$$failed" >&2; exit 1; fi
+release-check: check images ## Run the release gate, and skip the parts that have passed on this commit
+	$(SUITES) release-check
+
+results: $(VENV)/ready    ## Show the commit, result and duration of each part's latest run
+	@$(SUITES) results
 
 suites: $(VENV)/ready     ## List the test suites and their parts
 	@$(SUITES) list

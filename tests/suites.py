@@ -20,12 +20,17 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from suite_results import PASSED, Result, describe_checkout, is_reproducible, load_results, record_result
+
 if TYPE_CHECKING:
     import pytest
 
 TESTS = Path(__file__).resolve().parent
 ROOT = TESTS.parent
 REPORTS = ROOT / "build" / "test-results"
+RESULTS = REPORTS / "results.json"
+RELEASE_GATE = ("fast", "merge", "privileged", "e2e", "release")
+"""The suites of `make release-check`: those of `.ci/run`, and `release`."""
 FAIRLEAD = str(Path(sys.executable).with_name("fairlead"))
 HEARTBEAT_VARIABLE = "FAIRLEAD_TEST_HEARTBEAT"
 HEARTBEAT_FILE = os.environ.get(HEARTBEAT_VARIABLE)
@@ -47,12 +52,10 @@ class Part:
     no_marker: Sequence[str] = ()
     except_tests: Sequence[str] = ()
     labs: Sequence[str] = ()
-    shares_lab: bool = False
     extra_images: Sequence[str] = ()
     programs: Sequence[str] = ()
     needs_engine: bool = True
     variant: bool = False
-    in_test_all: bool = True
     shards: int = 1
     pytest_args: Sequence[str] = ()
     env: dict[str, str] = field(default_factory=dict)
@@ -101,30 +104,10 @@ class Suite:
         """The make target that runs this suite."""
         return "test" if self.name == "fast" else f"test-{self.name}"
 
-    def list_sessions(self) -> list[Part]:
-        """Return one part for each pytest session, by joining the parts that share a lab."""
-        sessions: list[Part] = []
-        for part in self.parts:
-            sessions.append(join_parts(sessions.pop(), part) if part.shares_lab and sessions else part)
-        return sessions
-
 
 def is_listed(test_id: str, entries: Sequence[str]) -> bool:
     """Return whether a list has a test, its file or one of its directories."""
     return any(test_id == entry or test_id.startswith((f"{entry}/", f"{entry}::")) for entry in entries)
-
-
-def join_parts(first: Part, second: Part) -> Part:
-    """Return a part that runs the tests of both parts, with the markers, arguments and environment of the first."""
-    return replace(
-        first,
-        name=f"{first.name}+{second.name}",
-        budget_minutes=first.budget_minutes + second.budget_minutes,
-        tests=[*first.tests, *second.tests],
-        labs=sorted({*first.labs, *second.labs}),
-        extra_images=[*first.extra_images, *second.extra_images],
-        programs=[*first.programs, *second.programs],
-    )
 
 
 def load_suites() -> list[Suite]:
@@ -229,13 +212,17 @@ def run_until_stalled(command: Sequence[str], env: dict[str, str], seconds: floa
 
 
 def run_part(part: Part, extra_args: Sequence[str] = ()) -> tuple[int | None, str]:
-    """Run a part on fresh labs. Return pytest's exit code, or None if pytest did not finish, and a summary line."""
+    """Run a part on fresh labs. Return pytest's exit code, or None if pytest did not finish, and a summary line.
+
+    The result is recorded, unless arguments for pytest may have changed the selection.
+    """
     factor = float(os.environ.get("FAIRLEAD_BUDGET_FACTOR") or 1)
     budget_minutes, stall_minutes = part.budget_minutes * factor, part.stall_minutes * factor
     (REPORTS / f"{part.name}.xml").unlink(missing_ok=True)
     if not install_requirements(part):
         return None, f"Suite {part.name} failed: its images or programs could not be installed"
     remove_labs(part)
+    commit = describe_checkout(ROOT)
     started = time.monotonic()
     try:
         exit_code = run_until_stalled(
@@ -244,20 +231,60 @@ def run_part(part: Part, extra_args: Sequence[str] = ()) -> tuple[int | None, st
     finally:
         if not os.environ.get("FAIRLEAD_KEEP_LABS"):
             remove_labs(part)
+    minutes = (time.monotonic() - started) / 60
+    outcome = {0: PASSED, NO_TESTS_SELECTED: "selected no tests", None: "stalled"}.get(exit_code, "failed")
+    if not extra_args and not os.environ.get("PYTEST_ADDOPTS"):
+        tested = commit if commit == describe_checkout(ROOT) else ""
+        finished = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        record_result(RESULTS, part.name, Result(tested, outcome, round(minutes, 1), finished))
     if exit_code is None:
         return None, f"Suite {part.name} failed: no test progressed for {stall_minutes:g} minutes"
-    minutes = (time.monotonic() - started) / 60
-    result = {0: "passed", NO_TESTS_SELECTED: "selected no tests"}.get(exit_code, "failed")
     warning = ", over budget" if minutes > budget_minutes else ""
-    return exit_code, f"Suite {part.name} {result} in {minutes:.1f} of {budget_minutes:g} minutes{warning}"
+    return exit_code, f"Suite {part.name} {outcome} in {minutes:.1f} of {budget_minutes:g} minutes{warning}"
 
 
 def run_suite(suite: Suite, extra_args: Sequence[str] = ()) -> bool:
     """Run all parts of a suite even if one fails, print their summary lines, and return whether the suite passed."""
-    exit_codes, summaries = zip(*(run_part(part, extra_args) for part in suite.list_sessions()), strict=True)
+    exit_codes, summaries = zip(*(run_part(part, extra_args) for part in suite.parts), strict=True)
     print(*summaries, sep="\n", flush=True)
     # An argument such as `-k dns` selects no tests in most parts.
     return {code for code in exit_codes if code != NO_TESTS_SELECTED or not extra_args} == {0}
+
+
+def check_release(parts: Sequence[Part]) -> bool:
+    """Run the parts that have not passed on this commit, print all results, and return whether all have passed."""
+    commit = describe_checkout(ROOT)
+    if not is_reproducible(commit):
+        print("A release check needs a Git checkout without changes. Commit or stash them first.", file=sys.stderr)
+        return False
+
+    def has_passed(part: Part) -> bool:
+        result = load_results(RESULTS).get(part.name)
+        return result is not None and result.has_passed_on(commit)
+
+    for part in parts:
+        summary = f"Suite {part.name} has already passed on {commit}" if has_passed(part) else run_part(part)[1]
+        print(summary, flush=True)
+    print(*format_results(parts), sep="\n")
+    if remaining := [part.name for part in parts if not has_passed(part)]:
+        print(f"Not passed on {commit}: {', '.join(remaining)}. `make release-check` repeats only these parts.")
+        return False
+    print(f"All parts have passed on {commit}.")
+    return True
+
+
+def format_results(parts: Sequence[Part]) -> list[str]:
+    """Return a table of the parts' latest results, with their total duration."""
+    results = load_results(RESULTS)
+    row = "{:<18} {:<8} {:<20} {:>7} {:>6}  {}".format
+    lines = [row("PART", "RESULT", "COMMIT", "MINUTES", "BUDGET", "FINISHED")]
+    total = 0.0
+    for part in parts:
+        result = results.get(part.name, Result("-", "not run", 0, "-"))
+        durations = (result.minutes, part.budget_minutes)
+        lines.append(row(part.name, result.outcome, result.commit, *durations, result.finished))
+        total += result.minutes
+    return [*lines, row("total", "", "", round(total, 1), sum(part.budget_minutes for part in parts), "").rstrip()]
 
 
 def main() -> int:
@@ -267,27 +294,31 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="List and run the test suites.")
     commands = parser.add_subparsers(dest="command", required=True)
     commands.add_parser("list", help="Describe all suites and their parts.")
-    commands.add_parser("matrix", help="Print the names of the CI jobs of `make test-all`, except `fast`, as JSON.")
-    names = commands.add_parser("names", help="Print names for the Makefile.")
-    names.add_argument("having", choices=("needs_engine", "in_test_all"), help="Filter by this field.")
+    commands.add_parser("results", help="Show the latest result of each part in this checkout.")
+    commands.add_parser("release-check", help="Run the parts of the release gate that have not passed on this commit.")
+    commands.add_parser("engine-names", help="Print the suites and parts that need a Docker Engine.")
+    matrix = commands.add_parser("matrix", help="Print the names of the CI jobs of suites as JSON.")
+    matrix.add_argument("names", nargs="+", choices=targets)
     run = commands.add_parser("run", help="Run one suite, part or shard.")
     run.add_argument("name", choices=targets | jobs)
     run.add_argument("pytest_args", nargs=argparse.REMAINDER, help="Additional arguments for pytest.")
     args = parser.parse_args()
 
-    named = [suite for suite in suites if suite.name != "fast"]
+    # A shell starts background jobs with SIGINT ignored. pytest would inherit that and could not be interrupted.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     if args.command == "list":
         for suite in targets.values():
             command = f"make {suite.target}" if suite in suites else f"  make {suite.target}"
             print(f"{command:<33} {suite.description}")
+    elif args.command == "results":
+        print(*format_results([part for suite in suites for part in suite.parts]), sep="\n")
     elif args.command == "matrix":
-        print(json.dumps([name for name, job in index_jobs(named).items() if job.parts[0].in_test_all]))
-    elif args.command == "names":
-        candidates = named if args.having == "in_test_all" else (targets | jobs).values()
-        print(*(suite.name for suite in candidates if any(getattr(part, args.having) for part in suite.parts)))
+        print(json.dumps(list(index_jobs([targets[name] for name in args.names]))))
+    elif args.command == "engine-names":
+        print(*(name for name, suite in (targets | jobs).items() if any(part.needs_engine for part in suite.parts)))
+    elif args.command == "release-check":
+        return 0 if check_release([part for name in RELEASE_GATE for part in targets[name].parts]) else 1
     else:
-        # A shell starts background jobs with SIGINT ignored. pytest would inherit that and could not be interrupted.
-        signal.signal(signal.SIGINT, signal.default_int_handler)
         return 0 if run_suite((targets | jobs)[args.name], args.pytest_args) else 1
     return 0
 

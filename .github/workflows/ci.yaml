@@ -115,4 +115,4 @@ jobs:
     needs: test
     uses: ./.github/workflows/suites.yaml
     with:
-      suites: '["merge", "privileged", "external", "e2e", "installed"]'
+      suites: '["merge", "privileged", "external", "e2e"]'

@@ -27,9 +27,16 @@ jobs:
     needs: verify
     uses: ./.github/workflows/ci.yaml
 
+  # With `ci`, these are the parts of `make release-check`.
+  release-parts:
+    needs: ci
+    uses: ./.github/workflows/suites.yaml
+    with:
+      suites: '["soak", "total-loss", "install-upgrade", "custom"]'
+
   build:
     name: Build the release files
-    needs: ci
+    needs: release-parts
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:

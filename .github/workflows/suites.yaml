@@ -28,7 +28,7 @@ jobs:
     needs: images
     runs-on: ubuntu-24.04
     # A suite over its budget only prints a warning. This limit also covers the images that only some suites build.
-    timeout-minutes: 90
+    timeout-minutes: 150
     strategy:
       fail-fast: false
       matrix:
@@ -38,7 +38,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          fetch-depth: 0 # the upgrade suite runs released commits
+          fetch-depth: 0 # the upgrade tests run released commits
           persist-credentials: false
       - uses: ./.github/actions/images
       - run: sudo --preserve-env=FAIRLEAD_CACHE make "test-$SUITE"

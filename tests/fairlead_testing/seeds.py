@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import os
-import subprocess
 from functools import cache
 from pathlib import Path
 
-SEED_VARIABLE = "FAIRLEAD_SEED"
+from suite_results import describe_checkout
 
 
 @cache
 def get_seed() -> int:
     """Return FAIRLEAD_SEED, or the first digits of the commit. Outside a Git checkout, return 0."""
-    if seed := os.environ.get(SEED_VARIABLE):
+    if seed := os.environ.get("FAIRLEAD_SEED"):
         return int(seed)
-    try:
-        commit = subprocess.run(
-            ["git", "rev-parse", "HEAD"], cwd=Path(__file__).parent, capture_output=True, timeout=60, check=True
-        ).stdout
-    except (OSError, subprocess.CalledProcessError):
-        return 0
-    return int(commit[:7], 16)
+    return int(describe_checkout(Path(__file__).parents[2])[:7] or "0", 16)
+
+
+def list_seeds(count: int) -> range:
+    """Return `count` consecutive seeds, starting with `get_seed`."""
+    return range(get_seed(), get_seed() + count)

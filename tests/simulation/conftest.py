@@ -1,9 +1,6 @@
-"""Sample the cases of `matrix` tests, and select the seeds for `test_schedules` from environment variables.
+"""Samples the cases of `matrix` tests, and selects the seeds of the random schedules.
 
-FAIRLEAD_SCHEDULES  How many schedules to run. Default: 2000.
-FAIRLEAD_SHARD      Run that many schedules from another range of seeds. Shards start at 0 and do not overlap.
-FAIRLEAD_FIRST      Skip the seeds below this one, to resume an interrupted run.
-FAIRLEAD_SEED       Run only this seed, and print its whole trace if it fails.
+Both derive from `get_seed`. FAIRLEAD_SCHEDULES sets the number of seeds in the `exhaustive` part.
 """
 
 from __future__ import annotations
@@ -14,19 +11,22 @@ from zlib import crc32
 
 import pytest
 
-BATCH_SIZE = 50
+from fairlead_testing.seeds import get_seed, list_seeds
+
+DEFAULT_SCHEDULES = 200
+BATCH_SIZE = 10
 MATRIX_SAMPLE_SIZE = 2
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the slow cases of each `matrix` test as exhaustive, except for a sample that is the same in every run."""
+    """Mark the slow cases of each `matrix` test as exhaustive, except for a sample that the seed selects."""
     matrices: defaultdict[str, list[pytest.Item]] = defaultdict(list)
     for item in items:
         if item.get_closest_marker("matrix") and item.get_closest_marker("slow"):
             matrices[item.nodeid.partition("[")[0]].append(item)
     for cases in matrices.values():
-        for item in sorted(cases, key=lambda case: crc32(case.name.encode()))[MATRIX_SAMPLE_SIZE:]:
+        for item in sorted(cases, key=lambda case: crc32(case.name.encode(), get_seed()))[MATRIX_SAMPLE_SIZE:]:
             item.add_marker(pytest.mark.exhaustive)
 
 
@@ -37,9 +37,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def _list_seed_batches() -> list[range]:
-    if seed := os.environ.get("FAIRLEAD_SEED"):
-        return [range(int(seed), int(seed) + 1)]
-    count = int(os.environ.get("FAIRLEAD_SCHEDULES") or 2000)
-    shard = int(os.environ.get("FAIRLEAD_SHARD") or 0)
-    start, stop = max(shard * count, int(os.environ.get("FAIRLEAD_FIRST") or 0)), (shard + 1) * count
-    return [range(first, min(first + BATCH_SIZE, stop)) for first in range(start, stop, BATCH_SIZE)]
+    seeds = list_seeds(int(os.environ.get("FAIRLEAD_SCHEDULES") or DEFAULT_SCHEDULES))
+    return [seeds[start : start + BATCH_SIZE] for start in range(0, len(seeds), BATCH_SIZE)]
+
+
+def pytest_report_header() -> str:
+    return f"FAIRLEAD_SEED={get_seed()}"

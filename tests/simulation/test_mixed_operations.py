@@ -6,6 +6,7 @@ import shutil
 
 import pytest
 
+from fairlead_testing.seeds import list_seeds
 from fairlead_testing.simulation.mixed.schedule import (
     INTERRUPTIONS,
     PHASES_BY_OPERATION,
@@ -65,6 +66,11 @@ def test_volume_moves_during_other_operations(tmp_path, steps, operation):
 @pytest.mark.parametrize("seed", sorted(SERVERS_BY_SAMPLE_SEED))
 def test_sample_schedule(tmp_path, seed):
     run_seed(seed, tmp_path, SERVERS_BY_SAMPLE_SEED[seed])
+
+
+@pytest.mark.parametrize("seed", list_seeds(3))
+def test_schedule_of_this_commit(tmp_path, seed):
+    run_seed(seed, tmp_path, servers=1)
 
 
 @pytest.mark.exhaustive

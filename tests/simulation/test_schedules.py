@@ -6,7 +6,7 @@ import asyncio
 import os
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,14 +15,15 @@ import pytest
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.agent.fake_runtime import FakeContainer
 from fairlead_testing.controller.memory_store import MemoryStore
+from fairlead_testing.seeds import list_seeds
 from fairlead_testing.simulation.engine import SimulatedEngine
 from fairlead_testing.simulation.fleet import SimulatedFleet, simulate
+from fairlead_testing.simulation.outcomes import simulate_seed
 from fairlead_testing.simulation.schedule import FAULT_KINDS, Schedule, SpecOptions, generate_schedule
 from fairlead_testing.simulation.tables import Tables
-from fairlead_testing.simulation.workers import SimulationPool, open_simulation_pool, simulate_seed
 
 TESTS_DIRECTORY = Path(__file__).parent.parent
-FAST_SEEDS, MERGE_SEEDS = range(4), range(4, 20)
+FAST_SEEDS, MERGE_SEEDS = range(4), list_seeds(16)
 
 # Each of these seeds found a bug. They are listed in the order of discovery. A change to a fake or to the generator
 # changes the schedule of a seed, so the bugs also have their own tests.
@@ -42,12 +43,6 @@ KNOWN_SEEDS = {
 }
 
 
-@pytest.fixture(scope="module")
-def workers() -> Iterator[SimulationPool]:
-    with open_simulation_pool() as pool:
-        yield pool
-
-
 @pytest.mark.parametrize("seed", [*FAST_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in MERGE_SEEDS)])
 def test_sample_schedule(seed: int) -> None:
     result = simulate_seed(seed)
@@ -56,9 +51,9 @@ def test_sample_schedule(seed: int) -> None:
 
 @pytest.mark.exhaustive
 @pytest.mark.timeout(900)
-def test_fleet_converges_under_random_fault_schedules(seeds: range, workers: SimulationPool) -> None:
+def test_fleet_converges_under_random_fault_schedules(seeds: range) -> None:
     trace_lines = 0 if len(seeds) == 1 else 60
-    broken = [str(result) for result in workers.outcomes(seeds, trace_lines) if result.broken]
+    broken = [str(result) for seed in seeds if (result := simulate_seed(seed, trace_lines)).broken]
     assert not broken, "\n\n".join((f"{len(broken)} of {len(seeds)} schedules broke", *broken[:3]))
 
 
@@ -72,7 +67,7 @@ def test_fleet_converges_for_known_seeds(seed: int) -> None:
 @pytest.mark.slow
 def test_seed_replays_identically_with_another_hash_seed() -> None:
     script = (
-        "import sys; from fairlead_testing.simulation.workers import simulate_seed; "
+        "import sys; from fairlead_testing.simulation.outcomes import simulate_seed; "
         "print(simulate_seed(int(sys.argv[1])).digest)"
     )
     digests = {_run_script(script, "17", hash_seed) for hash_seed in ("1", "2")}

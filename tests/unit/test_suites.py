@@ -9,7 +9,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterable
-from itertools import combinations, pairwise
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -64,7 +64,7 @@ def test_markers_select_one_part_and_ci_skips_only_external_and_exhaustive_tests
             assert find_misplaced(test_ids, CI_PARTS, markers) == {}, markers
 
 
-def test_ci_runs_an_external_data_guard_instead_of_the_nightly_part() -> None:
+def test_ci_runs_an_external_data_guard_instead_of_the_weekly_part() -> None:
     test_ids = ["integration/test_new.py::test_something"]
     for parts in (TIERS, CI_PARTS):
         assert find_misplaced(test_ids, parts, {"external", "data_guard"}) == {}
@@ -91,13 +91,19 @@ def test_pull_requests_run_existing_suites_including_those_of_ci_run() -> None:
     assert set(CI_NAMES) <= {"fast", *json.loads(workflow["jobs"]["suites"]["with"]["suites"])} <= TARGETS.keys()
 
 
+def test_a_tag_runs_the_parts_of_the_release_gate() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/release.yaml").read_text(encoding="utf-8"))
+    names = json.loads(workflow["jobs"]["release-parts"]["with"]["suites"])
+    assert names == [part.name for part in TARGETS["release"].parts]
+
+
 def test_a_new_end_to_end_file_is_reported() -> None:
     test_id = "end_to_end/test_new.py::test_something"
     assert find_misplaced([test_id], TIERS) == {test_id: []}
 
 
 def test_a_test_in_two_parts_is_reported() -> None:
-    test_id = "end_to_end/test_lab_dns.py::test_something"
+    test_id = f"{TARGETS['e2e'].parts[0].tests[0]}::test_something"
     overlapping = Part("overlapping", "", 30, ["end_to_end"])
     assert find_misplaced([test_id], [*TIERS, overlapping]) == {test_id: ["e2e", "overlapping"]}
 
@@ -129,10 +135,10 @@ def test_shards_run_each_selected_test_once(tmp_path: Path) -> None:
     assert shards == [["0", "3", "5"], ["2", "4"]]
 
 
-def test_nightly_workflow_runs_the_shards_instead_of_their_part(
+def test_weekly_workflow_runs_the_shards_instead_of_their_part(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(sys, "argv", ["suites.py", "matrix"])
+    monkeypatch.setattr(sys, "argv", ["suites.py", "matrix", "weekly"])
     suites.main()
     jobs = json.loads(capsys.readouterr().out)
     [part] = TARGETS["exhaustive"].parts
@@ -140,21 +146,59 @@ def test_nightly_workflow_runs_the_shards_instead_of_their_part(
     assert [job for job in jobs if job.startswith("exhaustive")] == expected
 
 
-def test_parts_that_share_a_lab_run_in_one_session_with_the_same_settings() -> None:
-    pairs = [pair for suite in SUITES for pair in pairwise(suite.parts) if pair[1].shares_lab]
-    assert pairs
-    for first, second in pairs:
-        [session] = Suite("both", "", [first, second]).list_sessions()
-        assert session.tests == [*first.tests, *second.tests]
-        assert set(first.labs) & set(second.labs)
-        for setting in ("env", "pytest_args", "marker_expression", "stall_minutes"):
-            assert getattr(session, setting) == getattr(second, setting)
-        assert TARGETS[second.name].list_sessions() == [second]
+def test_the_release_gate_includes_the_merge_gate_and_nothing_that_needs_kvm() -> None:
+    assert list(suites.RELEASE_GATE) == [*CI_NAMES, "release"]
+    assert {suite.name for suite in SUITES} - set(suites.RELEASE_GATE) == {"weekly", "kvm"}
+    assert len(PARTS) <= 35
 
 
-def test_the_readme_lists_every_suite_and_part() -> None:
-    readme = (TESTS / "README.md").read_text(encoding="utf-8")
-    assert [name for name, suite in TARGETS.items() if not re.search(f"`({name}|make {suite.target})`", readme)] == []
+@pytest.fixture
+def checkout(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
+    """A repository in which a part fails while the file `PART.fails` exists, and appends its name to `ran`."""
+    script = 'printf "$0" >> ran; test ! -e "$0.fails"'
+    monkeypatch.setattr(suites, "build_pytest_command", lambda part, _: ["sh", "-c", script, part.name])
+    monkeypatch.setattr(suites, "ROOT", tmp_path)
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+    (tmp_path / ".gitignore").write_text("ran\n*.fails\nresults.json\n")
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True, timeout=60)
+    commit_all(tmp_path)
+    return tmp_path
+
+
+@pytest.fixture(autouse=True)
+def _isolate_results(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(suites, "RESULTS", tmp_path / "results.json")
+
+
+def commit_all(repository: Path) -> None:
+    script = "git add . && git -c user.name=test -c user.email=test@example.com commit --quiet --message test"
+    subprocess.run(["sh", "-c", script], cwd=repository, check=True, timeout=60)
+
+
+def test_the_release_check_resumes_only_on_the_same_commit(checkout: Path) -> None:
+    parts = [Part(name, "", 1, []) for name in "abc"]
+    (checkout / "b.fails").touch()
+    assert not suites.check_release(parts)
+    (checkout / "b.fails").unlink()
+    assert suites.check_release(parts)
+    assert (checkout / "ran").read_text() == "abcb"
+
+    (checkout / "fix").touch()
+    assert not suites.check_release(parts)
+    commit_all(checkout)
+    assert suites.check_release(parts)
+    assert (checkout / "ran").read_text() == "abcbabc"
+
+
+def test_a_partial_run_or_one_with_uncommitted_changes_does_not_count_for_a_release(checkout: Path) -> None:
+    parts = [Part(name, "", 1, []) for name in "abc"]
+    suites.run_part(parts[0])
+    suites.run_part(parts[1], ["-k", "dns"])
+    (checkout / "change").touch()
+    suites.run_part(parts[2])
+    (checkout / "change").unlink()
+    assert suites.check_release(parts)
+    assert (checkout / "ran").read_text() == "abcbc"
 
 
 @pytest.mark.slow

@@ -1,8 +1,8 @@
-name: Nightly
+name: Weekly
 
 on:
   schedule:
-    - cron: "17 2 * * *"
+    - cron: "17 2 * * 0"
   workflow_dispatch:
 
 permissions:
@@ -21,7 +21,7 @@ jobs:
           persist-credentials: false
       - id: list
         run: |
-          suites=$(python3 tests/suites.py matrix)
+          suites=$(python3 tests/suites.py matrix release weekly kvm)
           echo "suites=$suites" >> "$GITHUB_OUTPUT"
 
   suites:
