@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 
-from fairlead_agent.pod_network.boot_firewall import DROP_IN_FILE, RULES_FILE, UNIT_FILE
+from fairlead_agent.pod_network.boot_firewall import LEAK_GUARD_UNIT, NODE_FIREWALL_UNIT
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME, CONTAINERD_ROOT, CONTAINERD_STATE
 
 DIRECTORIES = (
@@ -19,7 +19,7 @@ DIRECTORIES = (
     CONTAINERD_ROOT,
     CONTAINERD_STATE,
 )
-INTERFACES = ("flannel", "veth", "cni")
+INTERFACES = ("flannel", "veth", "cni", "fairlead")
 RULES = (
     "KUBE-",
     "FLANNEL-",
@@ -30,6 +30,7 @@ RULES = (
     "fairlead-fence",
     "fairlead-pod",
     "fairlead-node-firewall",
+    "fairlead-leak-guard",
 )
 
 
@@ -54,14 +55,15 @@ def _iter_leftovers(run_script: Callable[[str], str], ignored: Collection[str]) 
             for name in run_script(f"ls -A {directory} 2>/dev/null || true").split()
             if name not in ignored
         )
-    yield from run_script(f"ls {RULES_FILE} {UNIT_FILE} {DROP_IN_FILE} 2>/dev/null || true").split()
+    for unit in (NODE_FIREWALL_UNIT, LEAK_GUARD_UNIT):
+        yield from run_script(f"ls {unit.rules_file} {unit.unit_file} {unit.drop_in_file} 2>/dev/null || true").split()
     yield from (f"mount {line}" for line in run_script("grep ' /var/lib/kubelet/' /proc/mounts || true").splitlines())
     # Interfaces on a bridge belong to Docker's networks, which users' containers use.
     for name in run_script('for each in /sys/class/net/*; do [ -e "$each/master" ] || basename "$each"; done').split():
         if name.startswith(INTERFACES):
             yield f"interface {name}"
-    routes = run_script("ip route; ip -6 route").splitlines()
-    yield from (f"route {line}" for line in routes if "10.244." in line or "fd00:10:244:" in line)
+    routes = run_script("ip route; ip -6 route; ip rule; ip -6 rule").splitlines()
+    yield from (f"route {line}" for line in routes if "10.244." in line or "10.96." in line or "fd00:10:244:" in line)
     lines = run_script("iptables-save; ip6tables-save; docker exec fairlead-agent nft list tables").splitlines()
     rules = "\n".join(line for line in lines if not any(name in line for name in ignored))
     yield from (f"rules with {marker}" for marker in RULES if marker in rules)
