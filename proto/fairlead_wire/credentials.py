@@ -1,6 +1,6 @@
 """Recognizes credentials by their format, so that no message repeats one that a user pasted by mistake. No I/O.
 
-The text can come from any user, so every pattern has bounded backtracking.
+The text can come from any user, so the time of every function is linear in its length.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ _SHORT_CREDENTIALS = (
     re.compile(r"(?<![\w-])(eyJ[\w-]{8,}+\.[\w-]++\.[\w-]*+)"),
     re.compile(r"\b((?:gh[pousr]_|github_pat_|glpat-|dckr_pat_)[\w-]{20,}+)"),
     # The password in a URL. `Path` removes one of the two slashes. Advice uses the placeholder PASSWORD.
-    re.compile(r"\w:/{1,2}[^\s/:@]{0,200}:(?!\d+/|PASSWORD@)([^\s`]{1,500})@(?!sha256:)"),
+    # Without a password, the pattern consumes the rest of the word, so that no later match searches it again.
+    re.compile(r'\w:/{1,2}[^\s/:"\[]{0,200}+:(?!\d++[/?]|PASSWORD@)(?:([^\s`]+)@(?!sha256:)|[^\s`]*+)'),
 )
 
 
@@ -34,25 +35,29 @@ def find_credentials(text: str) -> Iterator[str]:
     """Yield the private keys, tokens, invitations and passwords of URLs in a text."""
     yield from _find_private_keys(text)
     for pattern in _SHORT_CREDENTIALS:
-        yield from pattern.findall(text)
+        yield from filter(None, pattern.findall(text))
 
 
 def hide_credentials(text: str) -> str:
     """Return a text without the credentials that `find_credentials` recognizes."""
-    for key in list(_find_private_keys(text)):
-        text = text.replace(key, HIDDEN)
+    text = _PRIVATE_KEY.sub(HIDDEN, text)
+    text = _BASE64_LINES.sub(lambda match: HIDDEN if _is_encoded_key(match[0]) else match[0], text)
     for pattern in _SHORT_CREDENTIALS:
         text = pattern.sub(_hide_group, text)
     return text
 
 
 def _hide_group(match: re.Match[str]) -> str:
+    if match[1] is None:
+        return match[0]
     return f"{match.string[match.start() : match.start(1)]}{HIDDEN}{match.string[match.end(1) : match.end()]}"
 
 
 def _find_private_keys(text: str) -> Iterator[str]:
     yield from _PRIVATE_KEY.findall(text)
-    for encoded in _BASE64_LINES.findall(text):
-        joined = _LINE_BREAKS.sub("", encoded)
-        if any(label in joined for label in _ENCODED_KEY_LABELS):
-            yield encoded
+    yield from filter(_is_encoded_key, _BASE64_LINES.findall(text))
+
+
+def _is_encoded_key(encoded: str) -> bool:
+    joined = _LINE_BREAKS.sub("", encoded)
+    return any(label in joined for label in _ENCODED_KEY_LABELS)

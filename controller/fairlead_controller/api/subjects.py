@@ -37,6 +37,8 @@ _AUDITED_FIELDS = (
     *("claim", "claims", "all_volumes", "backup_id", "target_claim", "target_node", "volume", "before_restore"),
 )
 MAX_SUBJECT_LENGTH = 500
+_MAX_SEARCHED_LENGTH = 16 << 10
+"""Enough for a pasted context file. A search of a whole request for credentials would block the event loop."""
 
 
 def read_subject(method: str, request: Any) -> Any:
@@ -63,8 +65,12 @@ def describe_subject(subject: Any) -> str:
     details = (
         f"{field}={','.join(values)}" for field in _AUDITED_FIELDS if (values := _list_field_values(subject, field))
     )
-    parts = [*list_resource_names(subject), *details, *map(describe_subject, nested)]
-    text = " ".join(map(hide_credentials, parts))[:MAX_SUBJECT_LENGTH]
+    text = ""
+    for part in (*list_resource_names(subject), *details, *map(describe_subject, nested)):
+        if len(text) > MAX_SUBJECT_LENGTH:
+            break
+        text += f"{hide_credentials(part[:_MAX_SEARCHED_LENGTH])} "
+    text = text.removesuffix(" ")[:MAX_SUBJECT_LENGTH]
     return "".join(character if character.isprintable() else "?" for character in text)
 
 

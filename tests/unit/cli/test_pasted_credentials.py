@@ -2,7 +2,9 @@
 
 import base64
 import json
+import time
 import traceback
+from types import SimpleNamespace
 
 import pytest
 
@@ -27,6 +29,7 @@ CREDENTIALS = {
     "key": KEY,
     "invitation": f"{TOKEN}@127.0.0.1:1",
     "url": "postgres://app:topsecret/x@127.0.0.1/db",
+    "url-with-email": "postgres://ann@example.com:topsecret@127.0.0.1/db",
     "random-key": "wJalrXUtnFEMI/K7MDENG/bPxRfiCYtopsecret0",
 }
 each_credential = pytest.mark.parametrize("value", CREDENTIALS.values(), ids=CREDENTIALS)
@@ -128,11 +131,33 @@ def test_api_errors_and_the_audit_log_do_not_repeat_a_credential_in_a_name(kind)
     [
         "Use postgresql://USER:PASSWORD@HOST/DATABASE.",
         f"Cannot pull oci://registry:5000/shop@sha256:{'ab' * 32} for ssh://admin@web-1:22.",
+        "Cannot reach https://[2001:db8::1]:8443/charts/shop@v1.",
+        "Cannot open https://id.example.com:8443?login_hint=ann@example.com.",
+        'The response was {"issuer":"https://id.example.com","email":"ann@example.com"}.',
         "The file must start with -----BEGIN PRIVATE KEY-----, and a token with FLT1-.",
     ],
 )
 def test_other_text_stays_readable(text):
     assert FairleadError(text).message == text
+
+
+@pytest.mark.parametrize("unit", ["a:/:", "{:08d}UFJJVkFURSBLRVktaaaaaaaaaaaaaaaaaaaa" + ",x" * 20 + ","])
+def test_long_name_in_a_request_does_not_block_the_controller(unit):
+    """Any caller can send such a name. The limit is 20 times the time of an ordinary text with the same length."""
+    name = "".join(map(unit.format, range(1_000_000 // len(unit))))
+    seconds = []
+    for text in ("word " * (len(name) // 5), name):
+        start = time.process_time()
+        FairleadError(text)
+        seconds.append(time.process_time() - start)
+    assert seconds[1] < 20 * seconds[0]
+
+
+def test_audit_log_searches_only_the_start_of_a_large_request(monkeypatch):
+    searched = []
+    monkeypatch.setattr("fairlead_controller.api.subjects.hide_credentials", lambda text: searched.append(text) or text)
+    describe_subject(SimpleNamespace(names=["a" * 100_000] * 100))
+    assert sum(map(len, searched)) < 100_000
 
 
 @pytest.mark.parametrize("path", ["ci.json", "./ci", "~/ci.json"])
