@@ -1,5 +1,7 @@
 """Re-exports the Python client's context functions, so that commands and programs share the same contexts."""
 
+import shlex
+
 from fairlead.client.contexts import (
     NAME,
     Context,
@@ -23,6 +25,7 @@ __all__ = [
     "context_path",
     "current_name",
     "find",
+    "format_program",
     "get_reference",
     "keep_current",
     "load",
@@ -31,3 +34,8 @@ __all__ = [
     "save",
     "use",
 ]
+
+
+def format_program(context: Context) -> str:
+    """Return the start of a command that uses a context, whether that is saved or in another file."""
+    return f"fairlead --context {shlex.quote(get_reference(context))}"

@@ -191,7 +191,7 @@ def watch_operation(
         except TimeoutError:
             raise StepError(
                 f"the cluster made no progress for {OPERATION_STALL_SECONDS:.0f} s{_describe_stalled_step(latest)}",
-                f"Run `fairlead --context {client.context.name} why` to see the cause, then `{target.retry_command}`",
+                f"Run `{contexts.format_program(client.context)} why` to see the cause, then `{target.retry_command}`",
             ) from None
 
     return run_with_client(target, work)

@@ -151,9 +151,11 @@ class FleetAccess:
     def require_confirmed_fleet(self) -> None:
         """Raise `Refused` after an unconfirmed restore, when the controller would store changes but not apply them."""
         if needs_confirmation(self.call(lambda client: client.fleet.GetFleet, fleet_pb2.GetFleetRequest()).fleet):
+            self.save_context()
+            program = contexts.format_program(self.get_context())
             raise Refused(
                 "The controller was restored, and the restore is not confirmed. Nothing was changed.",
-                f"Review `fairlead --context {self.save_context()} fleet show`, and run `fairlead fleet confirm`.",
+                f"Review `{program} fleet show`, and run `fairlead fleet confirm`.",
             )
 
     def save_context(self) -> str:

@@ -14,6 +14,7 @@ from fairlead_cli.bringup.fleet import create_join_token, find_unfinished_operat
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
+from fairlead_cli.contexts import format_program
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
@@ -117,7 +118,7 @@ def _start_agent(server: Server, access: FleetAccess, options: JoinOptions, repo
 def wait_for_node(server: Server, access: FleetAccess, report: ReportStatus) -> str:
     """Wait until a node is healthy in its cluster. Raises StepError if the cluster does not select it."""
     name, started = server.facts.hostname, time.monotonic()
-    why = f"Run `fairlead --context {access.get_context().name} why {name}` to see the cause"
+    why = f"Run `{format_program(access.get_context())} why {name}` to see the cause"
 
     def find_role() -> str:
         node = access.call(lambda client: client.nodes.GetNode, nodes_pb2.GetNodeRequest(name=f"nodes/{name}")).node

@@ -42,7 +42,7 @@ def format_usage_error(error: Any) -> str:
         error.possibilities = [option for option in suggestions if option not in _FORCING_OPTIONS]
     message: str = error.format_message()
     if message.startswith(_EXTRA_ARGUMENT) and _reads_secret(error.ctx.command):
-        return f"{_EXTRA_ARGUMENT}. A password or key must be in a file, not in an argument."
+        return f"{_EXTRA_ARGUMENT}. The value is not shown, because it can be a password or key. Pass those in a file."
     return _SUGGESTION.sub(_keep_harmless_suggestions, message)
 
 

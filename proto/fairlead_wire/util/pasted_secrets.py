@@ -101,4 +101,4 @@ def _list_forms(secret: str) -> Iterator[str]:
 
 def _build_pattern(form: str) -> str:
     """Return the pattern for a secret. A short one must be a whole word, because it can be part of an unrelated one."""
-    return re.escape(form) if len(form) >= _MIN_FRAGMENT_LENGTH else rf"(?<!\w){re.escape(form)}(?!\w)"
+    return re.escape(form) if len(form) >= _MIN_FRAGMENT_LENGTH else rf"(?<![\w-]){re.escape(form)}(?![\w-])"

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import shlex
 import time
 import traceback
 from types import SimpleNamespace
@@ -11,6 +12,7 @@ import pytest
 from fairlead.api.v1 import nodes_pb2
 from fairlead.client import contexts
 from fairlead.client.clients import Client
+from fairlead_cli.contexts import format_program
 from fairlead_cli.main import main
 from fairlead_controller import app as controller_app
 from fairlead_controller.api.subjects import describe_subject
@@ -109,6 +111,11 @@ def test_missing_password_file_is_named(capsys):
     assert "ci.txt" in capsys.readouterr().err
 
 
+def test_option_in_the_advice_stays_readable_if_the_value_is_one_of_its_words(capsys):
+    assert main(["registry", "set", "registry.example.com", "--username", "ci", "--password-file", "password"]) == 1
+    assert "--password-file" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(
     "options", [["--database-url-file", CREDENTIALS["url"]], ["--passphrase-file", "topsecret"], ["--key-file", KEY]]
 )
@@ -171,6 +178,15 @@ def test_option_and_variable_accept_a_path(path, tmp_path, monkeypatch, capsys):
     assert main(["context", "show"]) == 0
     Client().close()
     assert contexts.get_reference(contexts.find(path)) == str(file)
+
+
+def test_advice_selects_the_file_and_not_a_saved_context_with_its_name(tmp_path):
+    file = tmp_path / "my keys" / "ci.json"
+    file.parent.mkdir()
+    file.write_text(CONTEXT)
+    contexts.save(contexts.Context(**FIELDS))
+    commands = [shlex.split(format_program(contexts.find(value))) for value in (str(file), "ci")]
+    assert commands == [["fairlead", "--context", str(file)], ["fairlead", "--context", "ci"]]
 
 
 def test_saved_context_whose_name_ends_like_a_file_is_still_found():
