@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.forwarding import plan_routing_rule_changes
 from fairlead_agent.host.linux_host import LinuxHost
@@ -193,6 +194,31 @@ def test_cidr_with_the_controller_is_not_guarded(network, monkeypatch):
     network.listen(network.gateway)
     network.connect(network.node, IPV4.real)
     assert "fairlead-sink" in network.node.shell(f"ip route get {IPV4.remote}")
+
+
+@pytest.mark.parametrize("network", [IPV4], indirect=True)
+@pytest.mark.parametrize("route", ["{hop}", "nexthop {hop} nexthop via 192.0.2.1 dev uplink onlink"])
+def test_gateway_in_a_cidr_passes_the_reverse_path_filter(network, route):
+    """A strict reverse path filter also applies to ARP requests, and an `onlink` gateway has no route of its own."""
+    hop = f"via {IPV4.real} dev uplink onlink"
+    network.node.shell(f"ip route replace default {route.format(hop=hop)}")
+    network.reconcile()
+    assert "local" in network.node.shell(f"ip route get {IPV4.node} from {IPV4.real} iif uplink")
+    assert "fairlead-sink" in network.node.shell(f"ip route get {IPV4.remote}")
+
+
+@pytest.mark.parametrize("network", [IPV4], indirect=True)
+def test_incomplete_guard_is_removed(network):
+    before = network.read_state()
+    network.assignment = Assignment(revision=1)
+    network.reconcile()
+    network.assignment = GUARDED
+    network.node.shell("sysctl -w net.ipv6.conf.default.disable_ipv6=1")
+    with pytest.raises(HostFailure):
+        network.reconcile()
+    network.assignment = Assignment(revision=2)
+    network.reconcile()
+    assert network.read_state() == before
 
 
 @pytest.mark.parametrize("network", [IPV4], indirect=True)

@@ -37,7 +37,8 @@ class LeakGuard:
         self._get_assignment = get_assignment
         self._list_endpoints = list_endpoints
         self._table = FirewallTable(rules.TABLE)
-        self._controller: set[IPv4Address] = set()
+        self._real_hosts: set[IPv4Address] = set()
+        """The addresses that the controller and the default gateways have had since the agent started."""
         self._applied: tuple[FileSpec | None, GuardedCidrs] | None = None
         """The file and the CIDRs of the last successful update, or None if the host's state is unknown."""
         self._next_check = 0.0
@@ -52,10 +53,12 @@ class LeakGuard:
         now = asyncio.get_running_loop().time()
         is_due = file is not None and now >= self._next_check
         if is_due:
-            for host in {endpoint.rpartition(":")[0] for endpoint in self._list_endpoints()}:
-                self._controller |= await resolve_ipv4(host)
+            hosts = {endpoint.rpartition(":")[0] for endpoint in self._list_endpoints()}
+            self._real_hosts.update(await _list_default_gateways(), *await asyncio.gather(*map(resolve_ipv4, hosts)))
         cidrs = self._select_cidrs(file)
         has_changed = self._applied != (file, cidrs)
+        if has_changed:
+            self._applied = None
         if cidrs.all:
             if has_changed:
                 await _delete_rules(wanted_cidrs=cidrs.all)
@@ -91,10 +94,10 @@ class LeakGuard:
         await self._table.remove()
 
     def _select_cidrs(self, file: FileSpec | None) -> GuardedCidrs:
-        """Return the assigned CIDRs, except those that contain the controller and are therefore real networks."""
+        """Return the assigned CIDRs, except those that contain a real host."""
 
         def select_unshared(cidrs: Iterable[Cidr]) -> tuple[Cidr, ...]:
-            return tuple(cidr for cidr in cidrs if not any(address in cidr for address in self._controller))
+            return tuple(cidr for cidr in cidrs if not any(address in cidr for address in self._real_hosts))
 
         assigned = decode_guarded_cidrs(file) if file else GuardedCidrs()
         return GuardedCidrs(select_unshared(assigned.services), select_unshared(assigned.pods))
@@ -105,6 +108,17 @@ class LeakGuard:
             for cidr in cidrs.services:
                 await _delete_untranslated_connections(cidr)
             self._may_have_stale_connections = False
+
+
+async def _list_default_gateways() -> list[IPv4Address]:
+    """Return the IPv4 default gateways. Raises `HostFailure`.
+
+    An `onlink` gateway has no route of its own. If its CIDR were guarded, a strict reverse path filter would drop the
+    gateway's ARP requests, and the server would become unreachable.
+    """
+    routes = json.loads(await run_checked(("ip", "-json", "-4", "route", "show", "default")) or "[]")
+    hops = (hop for route in routes for hop in route.get("nexthops", (route,)))
+    return [IPv4Address(hop["gateway"]) for hop in hops if "gateway" in hop]
 
 
 async def _create_rules(cidrs: Iterable[Cidr]) -> None:
