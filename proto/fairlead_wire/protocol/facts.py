@@ -32,6 +32,8 @@ class Capability(StrEnum):
     """The objects of Helm releases, and `PreviewRelease`."""
     INCREMENTAL_RESTORE = "incremental-restore"
     """Prepares an existing copy of a volume, so that restic can update it safely."""
+    LEAK_GUARD = "leak-guard"
+    """Enforces the file of `leak_guard`."""
     RECONCILIATION = "reconciliation"
     """The action that adjusts restored objects, its preview, and volume directories in `ListObjects`."""
     REHEARSAL = "rehearsal"

@@ -20,6 +20,11 @@ def list_guarded(world):
     return list(map(str, decode_guarded_cidrs(file).all)) if file else []
 
 
+def list_notes(world):
+    previous = replace(world.cluster, edition=Edition(Edition.LEAK_GUARD - 1))
+    return list(list_leak_guard_notes(previous, world.cluster, world.snapshot().fleet))
+
+
 def test_existing_cluster_gets_the_guard_with_an_apply_that_replaces_no_container():
     previous = replace(build_cluster(workers={}), edition=Edition(Edition.LEAK_GUARD - 1))
     world = World((build_node(1), build_node(2)), previous)
@@ -27,7 +32,6 @@ def test_existing_cluster_gets_the_guard_with_an_apply_that_replaces_no_containe
     assert list_guarded(world) == []
     world.cluster = replace(previous, edition=Edition.LEAK_GUARD, revision=previous.revision + 1)
     assert {move.action for move in world.plan()} == {MoveAction.CONFIGURE}
-    assert any(SERVICES in note for note in list_leak_guard_notes(previous, world.cluster))
     world.run()
     assert list_guarded(world) == [SERVICES, PODS]
 
@@ -48,6 +52,14 @@ def test_only_virtual_networks_are_guarded(network, facts, expected):
     world = World(nodes, build_cluster(workers={}, network=network))
     world.run()
     assert list_guarded(world) == expected
+    [note] = list_notes(world)
+    assert [cidr for cidr in (SERVICES, PODS) if cidr in note] == expected
+
+
+def test_plan_names_the_agents_that_ignore_the_guard():
+    world = World((build_node(1, capabilities=tuple(Capability)), build_node(2)), build_cluster(workers={}))
+    world.run()
+    assert [name for name in ("lab-1", "lab-2") if name in list_notes(world)[-1]] == ["lab-2"]
 
 
 @pytest.mark.parametrize("content", ["[]", "{}", '{"services": ["::%x y/64"], "pods": []}'])

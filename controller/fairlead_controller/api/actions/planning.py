@@ -201,7 +201,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
     network_notes = (
         *list_network_notes(candidate),
         *list_firewall_notes(newest, candidate, state.fleet),
-        *list_leak_guard_notes(newest, candidate),
+        *list_leak_guard_notes(newest, candidate, state.fleet),
         *list_zone_notes(newest, candidate),
     )
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet), *network_notes))

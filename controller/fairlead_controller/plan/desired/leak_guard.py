@@ -23,14 +23,11 @@ def has_leak_guard(cluster: Cluster) -> bool:
     return cluster.edition >= Edition.LEAK_GUARD
 
 
-def list_guarded_cidrs(network: Network) -> GuardedCidrs:
-    """Return the CIDRs to guard. A custom CNI can rely on the network's routers to deliver pod traffic."""
-    return GuardedCidrs(network.service_cidrs, () if network.has_custom_cni else network.pod_cidrs)
+def list_guarded_cidrs(network: Network, nodes: Sequence[Node]) -> GuardedCidrs:
+    """Return the CIDRs to guard. A CIDR that contains a node or a node's DNS server is a real network.
 
-
-def build_leak_guard_file(cluster: Cluster, nodes: Sequence[Node]) -> FileSpec:
-    """Build the file that all nodes share. A CIDR that contains a node or a node's DNS server is a real network."""
-    network = cluster.spec.spec.network
+    A custom CNI can rely on the network's routers to deliver pod traffic.
+    """
     reported = {
         address
         for node in with_pauses(nodes)
@@ -41,6 +38,10 @@ def build_leak_guard_file(cluster: Cluster, nodes: Sequence[Node]) -> FileSpec:
     def select_unshared(cidrs: Iterable[Cidr]) -> tuple[Cidr, ...]:
         return tuple(cidr for cidr in cidrs if not any(host in cidr for host in hosts))
 
-    cidrs = list_guarded_cidrs(network)
-    unshared = GuardedCidrs(select_unshared(cidrs.services), select_unshared(cidrs.pods))
-    return intern_entry(encode_guarded_cidrs(unshared))
+    pod_cidrs = () if network.has_custom_cni else network.pod_cidrs
+    return GuardedCidrs(select_unshared(network.service_cidrs), select_unshared(pod_cidrs))
+
+
+def build_leak_guard_file(cluster: Cluster, nodes: Sequence[Node]) -> FileSpec:
+    """Build the file that all nodes share."""
+    return intern_entry(encode_guarded_cidrs(list_guarded_cidrs(cluster.spec.spec.network, nodes)))

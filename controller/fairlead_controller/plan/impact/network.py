@@ -14,6 +14,7 @@ from fairlead_controller.plan.desired.leak_guard import has_leak_guard, list_gua
 from fairlead_controller.plan.desired.node_firewall import can_enforce_firewall, has_node_firewall
 from fairlead_controller.plan.desired.node_ports import list_node_ports
 from fairlead_controller.plan.formatting import join_names
+from fairlead_wire.protocol.facts import Capability
 
 
 def list_firewall_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet) -> list[str]:
@@ -64,16 +65,26 @@ def _describe_restrictions(before: Firewall, after: Firewall) -> Iterator[str]:
             yield f"Firewall: only {clients} can connect to {subject}."
 
 
-def list_leak_guard_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
-    """Yield a note if an existing cluster gets or loses the leak guard."""
+def list_leak_guard_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet) -> Iterator[str]:
+    """Yield the notes for an existing cluster that gets or loses the leak guard."""
     if previous is None or has_leak_guard(previous) == has_leak_guard(cluster):
         return
-    if has_leak_guard(cluster):
-        network = cluster.spec.spec.network
-        cidrs = join_names([str(cidr) for cidr in list_guarded_cidrs(network).all])
-        yield f"Network: nodes no longer open connections to {cidrs} through their default route."
-    else:
-        yield "Network: Service traffic can follow a node's default route while kube-proxy's rules are missing."
+    if not has_leak_guard(cluster):
+        yield (
+            "Network: the leak guard is removed. Service traffic can follow a node's default route while kube-proxy's "
+            "rules are missing."
+        )
+        return
+    members = [fleet.get_node(claim.node_id) for claim in fleet.list_claims(cluster.name)]
+    cidrs = [str(cidr) for cidr in list_guarded_cidrs(cluster.spec.spec.network, members).all]
+    if not cidrs:
+        return
+    yield (
+        f"Network: the leak guard stops nodes and pods from connecting to {join_names(cidrs)} through the default "
+        "route. If they must reach hosts outside the cluster at such IP addresses, first add a route on each node."
+    )
+    if outdated := [node.name for node in members if Capability.LEAK_GUARD not in node.facts.capabilities]:
+        yield f"Network: on {join_names(outdated)}, the leak guard takes effect only after `fairlead agents upgrade`."
 
 
 def list_zone_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
