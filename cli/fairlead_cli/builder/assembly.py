@@ -87,14 +87,19 @@ class ImageAssembler:
         return step.seconds
 
     def _build_image(self, name: str, job: BuildJob, run: BuildRun) -> Provenance:
-        """Build an image as its recipe's kind requires, and return the upstream artifacts that it contains."""
+        """Build an image as its recipe's kind requires, and return the upstream artifacts that it contains.
+
+        The sources are compared with the cache key first, and again as soon as the build has read them.
+        """
+        self.keys.require_unchanged_image(name)
         downloads = self.variant.list_downloads(name)
         if any(download.needs_glibc for download in downloads):
             job = replace(job, extra_labels={NEEDS_GLIBC_LABEL: "true"})
         if job.recipe.kind == "static":
             self._build_static_image(job, run)
+            self.keys.require_unchanged_image(name)
         elif job.recipe.kind == "dockerfile":
-            self._build_dockerfile_image(job)
+            self._build_dockerfile_image(name, job)
         else:
             debian_base.build_debian_image(job)
         parts = [self.programs.get_provenance(binary) for binary in job.recipe.binaries]
@@ -121,7 +126,7 @@ class ImageAssembler:
         job.step.update("writing the archive")
         static_image.build_static_image(job, programs, ca_bundle, files)
 
-    def _build_dockerfile_image(self, job: BuildJob) -> None:
+    def _build_dockerfile_image(self, name: str, job: BuildJob) -> None:
         """Stage a recipe's programs and files, and build its Dockerfile on the Docker Engine."""
         binaries = {binary.name: self.programs.get_path(binary) for binary in job.recipe.binaries}
         extra = {}
@@ -136,6 +141,7 @@ class ImageAssembler:
             extra["python"] = python_files.install_project(self._root, find_package_dirs(), job.scratch / "project")
         context, base = job.scratch / "context", self.keys.get_archive_path(job.recipe.base)
         docker_build.stage_context(job.directory, binaries, extra, context)
+        self.keys.require_unchanged_image(name)
         dockerfile, base_name = context / "Dockerfile", self._recipes.recipes[job.recipe.base].images[0]
         text = dockerfile.read_text(encoding="utf-8")
         dockerfile.write_text(docker_build.replace_base_image(text, base_name, self._load_base(job)), encoding="utf-8")

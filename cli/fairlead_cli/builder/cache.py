@@ -17,10 +17,20 @@ import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
+from fairlead_cli.images.errors import ImageError
+
 MAX_ARCHIVES_PER_IMAGE = 3  # keeps an older release or branch without piling up a day's builds
 KEY_LENGTH = 16  # hex digits of SHA-256: 64 bits make a collision on one machine negligible
 KEY_PATTERN = f"[0-9a-f]{{{KEY_LENGTH}}}"
 IGNORED_DIRECTORIES = frozenset({"__pycache__", ".mypy_cache", ".ruff_cache", ".pytest_cache"})
+
+
+def build_changed_sources_error(name: str) -> ImageError:
+    """Return the error for an image or Go module whose sources no longer match its cache key."""
+    return ImageError(
+        f"Cannot build {name}, because its source files changed during the build.",
+        "Run the command again, and do not edit or update the checkout until it completes.",
+    )
 
 
 def get_default_cache_root(environment: Mapping[str, str], home: Path) -> Path:

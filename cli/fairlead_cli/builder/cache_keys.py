@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from itertools import zip_longest
 from pathlib import Path
 
 from fairlead_cli.builder import python_files
-from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
+from fairlead_cli.builder.cache import BuildCache, build_changed_sources_error, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import build
-from fairlead_cli.builder.recipe import Download, Recipe
+from fairlead_cli.builder.recipe import Download, Recipe, RecipeCatalog, load_recipes
 from fairlead_cli.builder.variant import BuildVariant, detect_architecture
 from fairlead_cli.shipped_files import find_package_dirs
 
 FORMAT_VERSION = "1"  # increase this when a change to the builder changes its output
+MISSING_CA_BUNDLE = b""
 
 
 class CacheKeys:
@@ -22,14 +24,28 @@ class CacheKeys:
         self._recipes = variant.recipes
         self._root = root
         self._cache = cache
-        self._keys: dict[str, str] = {}
+        self._inputs: dict[str, list[str | bytes]] = {}
 
     def get_image_key(self, name: str) -> str:
         """Return the cache key of a recipe, which covers its base image and its programs."""
-        if name not in self._keys:
+        if name not in self._inputs:
             list_inputs = self._list_pull_inputs if self.variant.is_pulled(name) else self._list_build_inputs
-            self._keys[name] = compute_key(*list_inputs(name, self._recipes.recipes[name]))
-        return self._keys[name]
+            self._inputs[name] = list_inputs(name, self._recipes.recipes[name])
+        return compute_key(*self._inputs[name])
+
+    def require_unchanged_image(self, name: str) -> None:
+        """Raise ImageError if a built image's sources no longer match its key, or its recipe has changed."""
+        recipe = self._recipes.recipes[name]
+        inputs = zip_longest(self._inputs[name], self._list_build_inputs(name, recipe))
+        # The build itself downloads a missing CA bundle.
+        has_same_inputs = all(old in (new, MISSING_CA_BUNDLE) for old, new in inputs)
+        if not has_same_inputs or self._reload_recipes().recipes.get(name) != recipe:
+            raise build_changed_sources_error(name)
+
+    def require_unchanged_module(self, name: str) -> None:
+        """Raise ImageError if a Go module's settings have changed since the recipes were loaded."""
+        if self._reload_recipes().modules.get(name) != self._recipes.modules[name]:
+            raise build_changed_sources_error(name)
 
     def get_archive_name(self, name: str) -> str:
         """Return the name under which a recipe's archives are cached, so that variants do not evict each other."""
@@ -54,6 +70,11 @@ class CacheKeys:
         """Return a released file's URL and pinned checksum, so that a new pin does not accept an older download."""
         return download.url + self._recipes.checksums.get(download.url, "")
 
+    def _reload_recipes(self) -> RecipeCatalog:
+        """Load the recipes again. A key covers their files, which can be newer than the recipes in memory."""
+        unpinned = (module.unpinned_release for module in self._recipes.modules.values())
+        return load_recipes(self._root, next(filter(None, unpinned), ""))
+
     def _list_pull_inputs(self, name: str, recipe: Recipe) -> list[str | bytes]:
         """Return what identifies an upstream image. A tag without a pinned digest is pulled again after a refresh."""
         version = self.variant.get_pinned_digest(name) or self._cache.read_refresh_stamp()
@@ -76,7 +97,7 @@ class CacheKeys:
         if recipe.kind == "debian" and (stamp := self._cache.read_refresh_stamp()):
             parts.append(stamp)
         if recipe.authorities:
-            parts.append(python_files.find_ca_bundle(self._root, self._cache) or b"")
+            parts.append(python_files.find_ca_bundle(self._root, self._cache) or MISSING_CA_BUNDLE)
         if recipe.python == "dependencies":
             parts.append(python_files.compute_dependencies_key(self._root))
         if recipe.controller_dependencies:

@@ -109,6 +109,7 @@ class ProgramProvider:
         with lock_entry(self._cache, lock, run.check_canceled):
             run.check_canceled()
             if names := self.group_uncompiled(binaries).get(module):
+                self._keys.require_unchanged_module(module)
                 step = run.start_step(get_compile_step_name(module))
                 build.build_binaries(module, self._recipes.modules[module], directory, names, go, self._cache, step)
                 step.finish("compiled")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.builder import host_tools
+from fairlead_cli.builder import host_tools, python_files
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.go import build, toolchain
@@ -255,3 +255,74 @@ def test_cross_build_requires_an_emulator_that_works_in_containers(tmp_path: Pat
 def test_builds_require_linux(system: str) -> None:
     with pytest.raises(ImageError, match="Linux"):
         require_linux(system)
+
+
+def list_archives(checkout: Path) -> list[Path]:
+    return list((checkout.parent / "cache/images").glob("*.tar"))
+
+
+@pytest.mark.parametrize(("step", "changed"), [("compiling", "go/tool/go.sum"), ("writing the archive", "thing/file")])
+def test_nothing_is_cached_if_a_source_changes_during_the_build(checkout: Path, step: str, changed: str) -> None:
+    directory = checkout / "deploy/images"
+    (directory / "thing/recipe.toml").write_text(f'files = {{ "/file" = "file" }}\n{RECIPE}', encoding="utf-8")
+    (directory / "thing/file").touch()
+
+    def edit(update: BuildProgress) -> None:
+        if update.detail == step:
+            (directory / changed).write_text("new", encoding="utf-8")
+
+    builder = ImageBuilder(checkout, cache=BuildCache(checkout.parent / "cache"), report=edit, source="source")
+    with pytest.raises(ImageError, match="changed during the build"):
+        builder.build()
+    assert list_archives(checkout) == []
+    assert bool(list((checkout.parent / "cache/go").glob("*/thing"))) == (step != "compiling")
+    assert make_builder(checkout).build()["thing"].origin == "build"
+
+
+@pytest.mark.parametrize(
+    ("changed", "text"),
+    [
+        ("thing/recipe.toml", RECIPE.replace("/thing:1", "/thing:2")),
+        ("go/tool/module.toml", f'flags = ["-a"]\n{MODULE}'),
+    ],
+    ids=["recipe", "module"],
+)
+def test_outdated_recipe_is_not_cached_under_the_new_key(checkout: Path, changed: str, text: str) -> None:
+    builder = make_builder(checkout)
+    (checkout / "deploy/images" / changed).write_text(text, encoding="utf-8")
+    with pytest.raises(ImageError, match="changed during the build"):
+        builder.build()
+    assert list_archives(checkout) == []
+
+
+def test_changed_python_code_does_not_reach_docker(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = {
+        "deploy/images/app/recipe.toml": 'images = ["app:1"]\nkind = "dockerfile"\nbase = "thing"\npython = "project"',
+        "deploy/images/app/Dockerfile": "FROM example.com/thing:1",
+        "pyproject.toml": '[project]\nname = "app"\nversion = "1"\ndescription = ""\nlicense = "MIT"',
+        "LICENSE": "",
+        "code/main.py": "old",
+    }
+    for name, text in files.items():
+        (checkout / name).parent.mkdir(exist_ok=True)
+        (checkout / name).write_text(text, encoding="utf-8")
+    for module in ("assembly", "cache_keys"):
+        monkeypatch.setattr(f"fairlead_cli.builder.{module}.find_package_dirs", lambda: {"code": checkout / "code"})
+    install_project = python_files.install_project
+
+    def edit_and_install(*arguments):
+        (checkout / "code/main.py").write_text("new", encoding="utf-8")
+        return install_project(*arguments)
+
+    monkeypatch.setattr(python_files, "install_project", edit_and_install)
+    with pytest.raises(ImageError, match="changed during the build"):
+        make_builder(checkout).build(["app"])
+
+
+def test_downloading_the_ca_bundle_is_not_a_change(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (checkout / "deploy/images/thing/recipe.toml").write_text(f"authorities = true\n{RECIPE}", encoding="utf-8")
+    monkeypatch.setattr(python_files, "find_ca_bundle", lambda *_: None)
+    builder = make_builder(checkout)
+    builder.plan()
+    monkeypatch.setattr(python_files, "find_ca_bundle", lambda *_: b"certificates")
+    assert builder.build()["thing"].origin == "build"

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from fairlead_cli.builder import host_tools
-from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest
+from fairlead_cli.builder.cache import BuildCache, build_changed_sources_error, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import overrides, release_pins
 from fairlead_cli.builder.go.memory import plan_local_memory
 from fairlead_cli.builder.go.toolchain import GoToolchain, build_go_environment
@@ -78,6 +78,8 @@ def build_binaries(
             prepare_sources(module, module_dir, toolchain, cache, step) as source_dir,
         ):
             _compile_packages(module, source_dir, missing, toolchain, cache, scratch, step)
+            if compute_module_key(module, module_dir, toolchain.architecture) != key:
+                raise build_changed_sources_error(name)
             _move_to_cache(missing, scratch, paths, cache)
     return paths
 
