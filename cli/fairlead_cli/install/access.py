@@ -24,6 +24,7 @@ from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.client import Client
 from fairlead_cli.install.addresses import list_outside_names
+from fairlead_cli.install.checks import DOWNLOAD_CHECK
 from fairlead_cli.install.facts import Server, parse_fleet_port
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.kubeconfig_routes import TUNNEL_HOST
@@ -62,8 +63,9 @@ class FleetAccess:
 
     @property
     def target(self) -> ClusterTarget:
-        """The cluster as the target of API calls."""
-        return ClusterTarget(self.get_context, self.cluster, self.retry_command, self.skipped_checks, _print_warnings)
+        """The cluster as the target of API calls. The controller refuses the name of a check that only the CLI has."""
+        skipped = [name for name in self.skipped_checks if name != DOWNLOAD_CHECK]
+        return ClusterTarget(self.get_context, self.cluster, self.retry_command, skipped, _print_warnings)
 
     def find_route(self, server: Server) -> Route:
         """Return how the context reaches the controller on a server."""

@@ -107,7 +107,7 @@ class HttpsChange:
         if self.is_applied:
             return
         source = build_source(self.spec_yaml, self.path)
-        request = clusters_pb2.PlanClusterRequest(source=source, skip_checks=access.skipped_checks)
+        request = clusters_pb2.PlanClusterRequest(source=source, skip_checks=access.target.skipped_checks)
         response = access.run(lambda client: client.call(client.clusters.PlanCluster, request, PLAN_TIMEOUT_SECONDS))
         findings = [item for item in response.findings if item.check != _IMAGE_CHECK]  # an earlier step imports them
         del response.findings[:]
@@ -142,7 +142,7 @@ class HttpsChange:
         if access.run(lambda client: get_cluster(client, access.cluster)).revision != self.revision:
             raise StepError("another spec was applied while this command ran", "Run the command again")
         request = clusters_pb2.ApplyClusterRequest(
-            source=source, request_id=request_id.allocate_for_mutation(), skip_checks=access.skipped_checks
+            source=source, request_id=request_id.allocate_for_mutation(), skip_checks=access.target.skipped_checks
         )
         response = access.run(
             lambda client: client.call_again(client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)

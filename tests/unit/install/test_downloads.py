@@ -18,12 +18,14 @@ from fairlead_cli.builder.upstream.locations import MIRROR_VARIABLES
 from fairlead_cli.bundle.release import list_release_recipes
 from fairlead_cli.install import download_probes
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.checks import SKIPPABLE
 from fairlead_cli.install.download_probes import DownloadSettings, list_probes
 from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.image_needs import check_supply
 from fairlead_cli.install.images import choose_images
 from fairlead_cli.install.installation import Installation
 from fairlead_cli.install.upgrade import plan_upgrade
+from fairlead_controller.api.actions.preflight import validate_check_names
 from fairlead_testing.install_servers import CONTROLLER, DirectoryHost, build_server, write_programs
 from fairlead_wire.errors import Refused
 
@@ -228,3 +230,9 @@ def test_upgrade_is_tested_unless_the_check_is_skipped_or_there_is_a_bundle(curl
 
 def test_server_without_a_client_is_not_refused(mirror, tmp_path):
     assert find_problem(ProbingHost(tmp_path / "bare", client="")) == ""
+
+
+def test_controller_accepts_the_skipped_checks_of_an_installation():
+    skipped = FleetAccess("", sorted(SKIPPABLE)).target.skipped_checks
+    validate_check_names(skipped)
+    assert set(skipped) == SKIPPABLE - {"downloads"}
