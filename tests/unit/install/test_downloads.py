@@ -176,10 +176,11 @@ def test_proxy_of_the_server_is_used(host, mirror, start_site):
     assert mirror.paths == []
 
 
-def test_settings_on_the_server_are_followed_without_their_credentials(curl_host, mirror, start_site, monkeypatch):
+@pytest.mark.parametrize("login", ["user:secret", "user:secret==", "user:secret@1"])
+def test_settings_on_the_server_are_followed_without_credentials(curl_host, mirror, start_site, monkeypatch, login):
     own = start_site()
     monkeypatch.delenv("GOPROXY")
-    curl_host.prelude = f"export GOPROXY={own.url.replace('//', '//user:secret@')},direct"
+    curl_host.prelude = f"export GOPROXY={own.url.replace('//', f'//{login}@')},direct"
     curl_host.put("/etc/pip.conf", "[global]\nindex-url = file:///wheels\n")
     assert find_problem(curl_host, frozenset({"registry"})) == ""
     assert own.paths
