@@ -36,6 +36,7 @@ request_with_curl() {
   esac
 }
 
+# Some CDNs block Python's default user agent.
 request_with_python() {
   python3 -I -c '
 import os, socket, ssl, sys, threading, urllib.error, urllib.request
@@ -45,7 +46,7 @@ def finish(result):
     os._exit(0)
 threading.Timer(float(seconds), finish, ["timeout"]).start()
 try:
-    headers = {"Accept": accept.partition(" ")[2], "Range": "bytes=0-0"}
+    headers = {"Accept": accept.partition(" ")[2], "Range": "bytes=0-0", "User-Agent": "fairlead"}
     finish(urllib.request.urlopen(urllib.request.Request(url, headers=headers, method=method)).status)
 except urllib.error.HTTPError as error:
     finish(error.code)

@@ -28,7 +28,7 @@ PYTHON_INDEX = "https://pypi.org/simple"
 DEBIAN_REPOSITORY = "http://deb.debian.org/debian"
 DEFAULT_ROUTE = "default"
 _SUCCESS = "2..|429"
-"""A pattern for the results of `probe_url`. The build waits for the end of a rate limit."""
+"""A pattern for the results of `probe_url`. A rate limit may end, or may not apply to a login."""
 _REPOSITORY_RESPONDS = f"{_SUCCESS}|401|404|410"
 _ANY_RESPONSE = "[234].."
 

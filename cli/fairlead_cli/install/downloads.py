@@ -35,7 +35,7 @@ _CAUSES = {
 
 
 def require_downloads(images: ImageSupply, access: FleetAccess, alternatives: Sequence[Server] = ()) -> None:
-    """Raise `Refused` if the server cannot download an input of its build.
+    """Raise `Refused` if the server cannot download an input of its build. A resumed build only gets a warning.
 
     `alternatives` are the servers that could be listed first instead, and so get the controller and the build.
     """
@@ -48,8 +48,12 @@ def require_downloads(images: ImageSupply, access: FleetAccess, alternatives: Se
         print_err(f"Warning: The downloads are not tested, because {server.host.name} has neither curl nor Python.")
     if not blocked:
         return
-    lines = ["The server cannot download everything that the build requires:"]
-    lines += (f"- {description}" for description in _describe_by_host(blocked))
+    failures = [f"- {description}" for description in _describe_by_host(blocked)]
+    if server.facts.has_build:
+        warning = f"Warning: These downloads fail on {server.host.name}. The build needs them unless they are cached:"
+        print_err("\n".join((warning, *failures)))
+        return
+    lines = ["The server cannot download everything that the build requires:", *failures]
     if other := _find_other_builder(images, alternatives):
         lines.append(f"{other.host.name} can download everything. To build and run the controller on that server, run:")
         lines.append(f"  {_put_first(access.retry_command, server, other)}")

@@ -48,6 +48,8 @@ class SiteHandler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.paths.append(self.path)
         response = self.server.respond(self.command, self.path)
+        if "/v2/" in self.path and "urllib" in self.headers["User-Agent"]:  # as a registry behind Cloudflare does
+            response = 403
         self.send_response(307 if isinstance(response, str) else response)
         self.send_header("Location", str(response))
         self.send_header("Content-Length", "0")
@@ -237,3 +239,10 @@ def test_controller_accepts_the_skipped_checks_of_an_installation():
     skipped = FleetAccess("", sorted(SKIPPABLE)).target.skipped_checks
     validate_check_names(skipped)
     assert set(skipped) == SKIPPABLE - {"downloads"}
+
+
+def test_resumed_build_is_not_refused_because_its_cache_may_have_the_download(curl_host, mirror, capsys):
+    mirror.respond = lambda _, path: 403 if "dl.k8s.io" in path else 200
+    images = choose_images(build_server(host=curl_host, has_build="1"), None, "")
+    require_downloads(replace(images, names=NAMES), FleetAccess(""))
+    assert "dl.k8s.io" in capsys.readouterr().err
