@@ -34,6 +34,10 @@ docker cp /flanneld userspace:/opt/bin/flanneld
 docker commit userspace {image}
 docker rm userspace; rm /flanneld
 """
+# Upstream's flannel image has no client for a Unix socket.
+_QUERY_PEERS = """\
+socket=/proc/$(docker inspect -f '{{.State.Pid}}' fairlead-flannel)/root/run/wireguard/flannel-wg.sock
+docker exec -i fairlead-agent socat -t5 - UNIX-CONNECT:$socket"""
 
 
 def ensure_program() -> Path:
@@ -61,8 +65,7 @@ def install(node: str) -> None:
 
 def list_peers(node: str) -> dict[str, list[str]]:
     """Return the allowed CIDRs of each peer by public key, or no peers while flannel is not running."""
-    client = ("socat", "-t5", "-", "UNIX-CONNECT:/run/wireguard/flannel-wg.sock")
-    result = docker.try_run("exec", "-i", node, "docker", "exec", "-i", "fairlead-flannel", *client, stdin="get=1\n\n")
+    result = docker.run_on_node(node, _QUERY_PEERS, stdin="get=1\n\n")
     return {
         base64.b64encode(bytes.fromhex(peer[:64])).decode(): re.findall(r"allowed_ip=(\S+)", peer)
         for peer in result.output.split("public_key=")[1:]

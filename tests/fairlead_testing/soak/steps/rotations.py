@@ -21,6 +21,7 @@ from fairlead_wire.kubernetes.encryption import CONFIG_PATH, get_value_prefix, l
 KUBELET_PORT = 10250
 AUTHENTICATION_CACHE_SECONDS = 15
 """Kubernetes caches a successful token authentication for 10 seconds."""
+_CLIENT_CAS = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication"
 _TOKEN_SECRET = {
     "apiVersion": "v1",
     "kind": "Secret",
@@ -45,6 +46,7 @@ def rotate_cluster_cas(soak: Soak) -> None:
     soak.apply_objects(_TOKEN_SECRET)
     soak.kubectl("wait secret/robot --for=jsonpath={.data.token}")
     old = _collect_access(soak)
+    old_ca = read_kubeconfig_credentials(soak.user.home / WORKLOAD_KUBECONFIG)["authority"]
     soak.user.run(f"fairlead certs rotate {CLUSTER} --ca all --pause-before-drop --yes {CLUSTER}")
     for name, access in old.items():
         assert access.list_accepting() == access.endpoints, name
@@ -56,6 +58,9 @@ def rotate_cluster_cas(soak: Soak) -> None:
     token = old.pop("service-account")
     for name, access in old.items():
         assert access.list_accepting() == [], name
+    trusted = soak.workload.request_api("GET", _CLIENT_CAS)["data"]["client-ca-file"]
+    assert old_ca.strip() not in trusted
+    soak.kubectl("get --raw /apis/metrics.k8s.io/v1beta1/nodes")
     eventually(lambda: not token.list_accepting(), "the old token is refused", AUTHENTICATION_CACHE_SECONDS)
 
 

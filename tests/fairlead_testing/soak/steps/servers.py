@@ -49,6 +49,7 @@ def take_over(soak: Soak) -> None:
     with soak.expect_no_restart(*survivors):
         cut_power(lost)
         assert re.search(r"fairlead controller --host \S+ restore", soak.user.run("fairlead status", 1))
+        soak.kubectl(f"--context fairlead-{CLUSTER}@{survivor} get namespaces")
         assert f"fairlead node replace {lost}" in soak.user.run(format_takeover(survivor))
     soak.model.controller = survivor
     _push_lost_images(soak, unused_image)
