@@ -66,11 +66,15 @@ class Sessions(Protocol):
         ...
 
     def get_connected_ids(self) -> frozenset[str]:
-        """Return the IDs of the connected nodes that have not missed three heartbeats."""
+        """Return the IDs of the connected nodes. Only a slow node may have missed three heartbeats."""
         ...
 
     def get_slow_ids(self) -> frozenset[str]:
         """Return the IDs of the nodes that were recently overloaded or sent their heartbeats late."""
+        ...
+
+    def get_silent_ids(self) -> frozenset[str]:
+        """Return the IDs of the slow nodes that have missed three heartbeats, but still count as connected."""
         ...
 
     def has_slow_node(self) -> bool:

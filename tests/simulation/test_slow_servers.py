@@ -20,6 +20,7 @@ from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.plan.catalog import SCHEDULER
 from fairlead_controller.plan.desired.connectivity_checks import DNS
+from fairlead_controller.plan.placement.quorum import find_stop_blocker
 from fairlead_testing.agent.fake_host import FakeConnectivityChecker
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.mixed.fleet import MixedFleet
@@ -257,3 +258,26 @@ def test_upgrade_is_refused_if_components_stay_unhealthy(tmp_path: Path) -> None
         assert scenario.now - started_at < 60, "older clients give up after 60 s"
 
     run(test, tmp_path, servers=1)
+
+
+@slow
+def test_silent_slow_node_does_not_count_toward_etcd_quorum(tmp_path: Path) -> None:
+    """Its last report says that etcd is healthy, but the whole server may hang."""
+
+    async def test(scenario: Scenario) -> None:
+        await scenario.assert_success()
+
+        async def list_stoppable() -> set[str]:
+            state = await scenario.fleet.controller.subsystems.deps.reconciler.read_state(scenario.fleet.read_cluster())
+            return {node.name for node in state.fleet.nodes if not find_stop_blocker(state, node.id)}
+
+        link = scenario.fleet.servers[0].link
+        link.cut()
+        await scenario.fleet.advance_time(20)
+        assert len(scenario.reachable) == 3
+        assert await list_stoppable() == {"lab-1"}
+        link.mend()
+        await scenario.fleet.advance_time(20)
+        assert await list_stoppable() == {"lab-1", "lab-2", "lab-3"}
+
+    run(test, tmp_path, starve, servers=3, control_planes=3)

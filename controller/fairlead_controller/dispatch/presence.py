@@ -48,6 +48,7 @@ class PresenceTracker:
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._last_seen: dict[str, float] = {}
         self._present_ids: frozenset[str] | None = None
+        self._silent_ids: set[str] = set()
         self._caught_up_at = -inf
 
     def record_message(self, node_id: str, timeout: float) -> None:
@@ -55,6 +56,7 @@ class PresenceTracker:
         loop = asyncio.get_running_loop()
         self._last_seen[node_id] = self._now()
         self._latest[node_id] = (loop.time(), timeout)
+        self._silent_ids.discard(node_id)
         if node_id not in self._timers:
             self._present_ids = None
             self._timers[node_id] = loop.call_later(timeout * LATE_FRACTION, self._check_deadline, node_id)
@@ -64,6 +66,10 @@ class PresenceTracker:
         if self._present_ids is None:
             self._present_ids = frozenset(self._timers)
         return self._present_ids
+
+    def get_silent_ids(self) -> frozenset[str]:
+        """Return the IDs of the nodes that are present only because `may_wait` has extended their deadline."""
+        return frozenset(self._silent_ids)
 
     def is_present(self, node_id: str) -> bool:
         """Return whether the node has sent a message and has not missed its deadline since."""
@@ -79,6 +85,7 @@ class PresenceTracker:
             timer.cancel()
         self._last_seen.pop(node_id, None)
         self._latest.pop(node_id, None)
+        self._silent_ids.discard(node_id)
         self._present_ids = None
 
     def close(self) -> None:
@@ -108,11 +115,13 @@ class PresenceTracker:
             self._timers[node_id] = loop.call_at(seen_at + timeout, self._check_deadline, node_id)
             return
         if now < seen_at + extend_timeout(timeout) and self._may_wait(node_id):
+            self._silent_ids.add(node_id)
             self._timers[node_id] = loop.call_later(RECHECK_SECONDS, self._check_deadline, node_id)
             return
         if not was_extended and loop.time() < self._caught_up_at:
             self._timers[node_id] = loop.call_later(CATCH_UP_SECONDS, self._check_deadline, node_id, True)
             return
         del self._timers[node_id]
+        self._silent_ids.discard(node_id)
         self._present_ids = None
         self._on_lost(node_id)

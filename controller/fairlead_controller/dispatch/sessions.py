@@ -127,6 +127,9 @@ class SessionRegistry:
     def get_slow_ids(self) -> frozenset[str]:
         return self._slow.get_ids()
 
+    def get_silent_ids(self) -> frozenset[str]:
+        return self._presence.get_silent_ids()
+
     def has_slow_node(self) -> bool:
         return bool(self._slow.get_ids())
 

@@ -129,6 +129,7 @@ class Fleet:
     `unconfirmed` is set after a database restore. Nothing may be started on any node until an admin confirms it.
     `observed_only` nodes are connected, but nothing may be started on them because their agents have newer state than
     the restored database. `slow` nodes were recently overloaded or late, so operations wait longer for them.
+    `silent` nodes are slow nodes that have missed three heartbeats. They stay reachable, but their health is unknown.
     """
 
     nodes: tuple[Node, ...] = ()
@@ -137,6 +138,7 @@ class Fleet:
     observed_only: frozenset[str] = field(default_factory=frozenset)
     unconfirmed: bool = False
     slow: frozenset[str] = field(default_factory=frozenset)
+    silent: frozenset[str] = field(default_factory=frozenset)
 
     def get_node(self, node_id: str) -> Node:
         """Return the node with this ID. Raise `KeyError` if there is none."""

@@ -67,7 +67,7 @@ from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.util.backoff import generate_delays
 
 _SLOW_RECHECK_SECONDS = 30.0
-"""Extended timeouts return to normal when a node stops being slow, which causes no agent update."""
+"""No agent update starts a round when a node stops being slow or silent."""
 _log = structlog.get_logger(__name__)
 
 
@@ -193,8 +193,13 @@ class ClusterReconciler:
         )
         observed = {node_id: self._observations.get_for_node(node_id) for node_id in assignments}
         reachable = self._sessions.get_reachable_ids()
-        observed_only = self._sessions.get_connected_ids() - reachable
-        connected = replace(fleet, reachable=reachable, observed_only=observed_only, slow=self._sessions.get_slow_ids())
+        connected = replace(
+            fleet,
+            reachable=reachable,
+            observed_only=self._sessions.get_connected_ids() - reachable,
+            slow=self._sessions.get_slow_ids(),
+            silent=self._sessions.get_silent_ids(),
+        )
         images = self._prefetcher.get_status(cluster) if self._prefetcher else None
         return ClusterState(
             cluster,
@@ -398,7 +403,8 @@ def _find_next_deadline(round_plan: RoundPlan, result: RoundResult, times: _Roun
     phased = round_plan.state.cluster.phased
     if phased and result.running:
         deadlines.append(get_verify_deadline(round_plan.state, phased))
-    if result.running and round_plan.state.fleet.has_slow_member(round_plan.state.cluster.name):
+    fleet = round_plan.state.fleet
+    if (result.running or fleet.silent) and fleet.has_slow_member(round_plan.state.cluster.name):
         deadlines.append(times.now + _SLOW_RECHECK_SECONDS)
     for operation in result.running:
         deadlines.append(get_connectivity_deadline(round_plan.state, operation, times.awaited_since))

@@ -3,7 +3,8 @@
 Invariant: at least ⌊n/2⌋+1 of the n voting members of a running cluster are healthy at all times, unless n ≤ 2. With
 one or two members every restart loses quorum, so a planned restart is allowed as a move marked `outage`.
 
-A member counts as healthy only if its agent is connected and has reported the assigned task hash as healthy.
+A member counts as healthy only if its agent is connected and has reported the assigned task hash as healthy. A slow
+node that has missed three heartbeats does not count, because its whole server may hang.
 """
 
 from __future__ import annotations
@@ -35,24 +36,28 @@ def get_member_ids(state: ClusterState) -> frozenset[str]:
 
 def get_healthy_member_ids(state: ClusterState) -> frozenset[str]:
     """Return the IDs of the connected nodes whose etcd member is healthy."""
-    return frozenset(
-        node_id for node_id in get_member_ids(state) & state.fleet.reachable if _is_member_healthy(state, node_id)
-    )
+    return _get_reported_healthy_ids(state) - state.fleet.silent
 
 
 def find_stop_blocker(state: ClusterState, node_id: str) -> str:
     """Return why stopping etcd on this node would lose quorum, or an empty string if it may be stopped."""
     voting = get_member_ids(state)
-    healthy_ids = get_healthy_member_ids(state)
-    if len(voting) < MIN_HA_MEMBERS or node_id not in healthy_ids:
+    if len(voting) < MIN_HA_MEMBERS or node_id not in _get_reported_healthy_ids(state):
         return ""  # stopping an unhealthy member does not reduce the healthy count
-    remaining = len(healthy_ids) - 1
+    remaining = len(get_healthy_member_ids(state) - {node_id})
     needed = compute_quorum(len(voting))
     if remaining >= needed:
         return ""
     return (
         f"waiting for more healthy etcd members: a restart would leave {remaining} of {len(voting)} healthy, and "
         f"quorum requires {needed}"
+    )
+
+
+def _get_reported_healthy_ids(state: ClusterState) -> frozenset[str]:
+    """Return the IDs of the reachable nodes that last reported a healthy etcd member, including silent nodes."""
+    return frozenset(
+        node_id for node_id in get_member_ids(state) & state.fleet.reachable if _is_member_healthy(state, node_id)
     )
 
 

@@ -60,7 +60,7 @@ def check_control_plane(current: ClusterState) -> Iterator[Finding]:
 
 
 def describe_recovery_wait(state: ClusterState) -> str:
-    """Return a control plane component that was healthy before, or a slow node that has disconnected, or ""."""
+    """Return a control plane component that was healthy before, or a slow node that does not respond, or ""."""
     fleet = state.fleet
     for claim in fleet.list_claims(state.cluster.name):
         node = fleet.get_node(claim.node_id)
@@ -68,6 +68,8 @@ def describe_recovery_wait(state: ClusterState) -> str:
             if node.id in fleet.slow:
                 return f"the agent on {node.name} to reconnect"
         elif claim.role is NodeRole.CONTROL_PLANE:
+            if node.id in fleet.silent:
+                return f"the agent on {node.name} to respond"
             for component, status in _list_unsettled_components(state, node):
                 if component in catalog.CONTROL_PLANE and status.state in _RECOVERING_STATES:
                     return f"{component} on {node.name} to become healthy"
