@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from contextlib import aclosing, contextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import aclosing, asynccontextmanager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from typing import Any, Self, TypeVar
 
@@ -16,18 +16,22 @@ from fairlead.client.channels import RETRY_SECONDS, TAKEOVER_SECONDS, Channels
 from fairlead.client.contexts import Context
 from fairlead.client.endpoints import Announcement, apply_announcement, read_announcement
 from fairlead.client.failover import LeaderChannels
-from fairlead.client.failures import NoController, SlowController, meaning
+from fairlead.client.failures import NoController, SlowController, meaning, slow_controller
 from fairlead.client.numbered import NumberedChannel
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.security.channels import REISSUE_METADATA, WAIT_METADATA
+from fairlead_wire.security.failover import check_health
 from fairlead_wire.util.backoff import generate_delays
 from fairlead_wire.util.cancellation import is_cancelled
 
 # Reads take milliseconds. A longer wait means that the controller is unreachable or stuck.
 CALL_SECONDS = 10.0
 # For calls in which the controller waits for nodes. Those waits have their own limits, whose errors are more specific.
-# Keepalive pings detect a lost or frozen controller long before this timeout.
 NODE_CALL_SECONDS = 1800.0
+# Such a call fails sooner if health checks get no response for `HUNG_SECONDS`. Keepalive pings do not detect a blocked
+# event loop in the controller, because gRPC's own threads respond to them.
+HEALTH_CHECK_SECONDS = 10.0
+HUNG_SECONDS = 90.0
 # A controller restarts within seconds, and its machine reboots within a minute or two.
 PATIENCE_SECONDS = 120.0
 _MAX_RETRY_DELAY_SECONDS = 4.0
@@ -158,11 +162,36 @@ class Connection:
                 pending: Awaitable[T] = asyncio.create_task(_read_notice_and_response(call, self.on_wait))
             else:
                 pending = call = method(request, timeout=timeout)
-            response: T = await self._leader.wait_for_response(pending, is_interruptible)
+            async with self._fail_if_hung() if timeout >= NODE_CALL_SECONDS else nullcontext():
+                response: T = await self._leader.wait_for_response(pending, is_interruptible)
         self._has_connected = self._has_answered = True
         if isinstance(call, grpc.aio.Call):
             self._read_metadata(await call.trailing_metadata(), address)
         return response
+
+    @asynccontextmanager
+    async def _fail_if_hung(self) -> AsyncIterator[None]:
+        """Cancel the block and raise `SlowController` if the controller stops responding to health checks."""
+        try:
+            async with asyncio.timeout(HUNG_SECONDS) as deadline:
+                monitor = asyncio.create_task(self._extend_while_responding(deadline))
+                try:
+                    yield
+                finally:
+                    monitor.cancel()
+        except TimeoutError:
+            self._leader.report_silence()
+            raise slow_controller(replace(self.context, endpoint=self._leader.current.address), HUNG_SECONDS) from None
+
+    async def _extend_while_responding(self, deadline: asyncio.Timeout) -> None:
+        """Restart a timeout after each health check. A check that fails at once also shows that nothing hangs."""
+        while True:
+            await asyncio.sleep(HEALTH_CHECK_SECONDS)
+            if self._leader.is_closed:
+                return
+            await check_health(self._leader.current.calls, NODE_CALL_SECONDS)
+            if not deadline.expired():
+                deadline.reschedule(asyncio.get_running_loop().time() + HUNG_SECONDS)
 
     def _read_metadata(self, metadata: Any, address: str) -> None:
         """Learn the controller's addresses from a response that came from `address`, and note a due reissue."""

@@ -60,14 +60,19 @@ def meaning(error: grpc.RpcError, context: Context, connected: bool, seconds: fl
     if converted.next_step or not isinstance(converted, Unreachable):
         return converted
     if isinstance(converted, Overdue) and connected:
-        return SlowController(
-            f"The controller at {_describe_endpoint(context)} did not respond within {format_duration(seconds)}.",
-            "The request may still complete. Check whether it took effect before you try again.",
-        )
+        return slow_controller(context, seconds)
     no_controller = unreachable(context, converted.message)
     no_controller.sent = not converted.message.lower().startswith(_NOT_SENT_PREFIXES)
     no_controller.was_dropped = bool(_DROPPED_PATTERN.search(converted.message.lower()))
     return no_controller
+
+
+def slow_controller(context: Context, seconds: float) -> SlowController:
+    """Return the error for a connected controller that has not responded for `seconds`."""
+    return SlowController(
+        f"The controller at {_describe_endpoint(context)} did not respond within {format_duration(seconds)}.",
+        "The request may still complete. Check whether it took effect before you try again.",
+    )
 
 
 def unreachable(context: Context, reason: str) -> NoController:
