@@ -77,6 +77,10 @@ class Sessions(Protocol):
         """Return the IDs of the slow nodes that have missed three heartbeats, but still count as connected."""
         ...
 
+    def is_slow(self, node_id: str) -> bool:
+        """Return whether the node is one of `get_slow_ids`."""
+        ...
+
     def has_slow_node(self) -> bool:
         """Return whether any node is slow. Use this for the timeout of work that can involve several nodes."""
         ...

@@ -14,6 +14,8 @@ from fairlead_agent.runtime.port import ContainerStatus, RestartPolicy
 from fairlead_agent.upgrade.record import Phase, UpgradeRecord
 
 TRIAL_TIMEOUT_SECONDS = 180.0
+SLOW_TRIAL_TIMEOUT_SECONDS = 480.0
+"""For an overloaded server. The rollback must finish before the controller reports the agent as lost, after 600 s."""
 
 
 @dataclass(frozen=True)

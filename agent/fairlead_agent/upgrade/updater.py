@@ -13,11 +13,19 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from fairlead_agent.runtime.port import EngineUnavailable, NameTaken, NoSuchContainer, RuntimeFailure
-from fairlead_agent.timeouts import scale_timeout
+from fairlead_agent.timeouts import is_overloaded
 from fairlead_agent.upgrade.containers import AgentContainers
 from fairlead_agent.upgrade.program_state import ProgramState
 from fairlead_agent.upgrade.record import Phase, UpgradeFiles, UpgradeRecord
-from fairlead_agent.upgrade.steps import TRIAL_TIMEOUT_SECONDS, Action, NodeState, Step, choose_step, is_new
+from fairlead_agent.upgrade.steps import (
+    SLOW_TRIAL_TIMEOUT_SECONDS,
+    TRIAL_TIMEOUT_SECONDS,
+    Action,
+    NodeState,
+    Step,
+    choose_step,
+    is_new,
+)
 
 POLL_SECONDS = 1.0
 STOP_TIMEOUT_SECONDS = 20
@@ -75,7 +83,7 @@ class Updater:
             self._state.has_passed(record),
             self._clock() - self._phase_started,
             self._state.needs_restore(),
-            scale_timeout(TRIAL_TIMEOUT_SECONDS),
+            SLOW_TRIAL_TIMEOUT_SECONDS if is_overloaded() else TRIAL_TIMEOUT_SECONDS,
         )
 
     async def _execute(self, step: Step) -> None:

@@ -39,7 +39,7 @@ POLL_SECONDS = 1.0
 INSTRUCTION_TIMEOUT_SECONDS = 15.0
 MAX_CONCURRENT_CHECKS = 200
 SILENCE_TIMEOUT_SECONDS = 600.0
-"""An agent that fails its trial is rolled back within about three minutes. The remainder allows for a reboot."""
+"""A trial lasts at most three minutes, or eight on an overloaded server. The rest allows for a reboot."""
 WAVE_TIMEOUT_SECONDS = 2700.0
 """The agent's timeout for the image pull is 30 minutes."""
 MAX_TEXT_CHARACTERS = 4000
@@ -156,7 +156,7 @@ class AgentUpgrader:
             node = replace(node, message=error.message[:MAX_TEXT_CHARACTERS])
         now = self._clock.now()
         is_silent = now - self._reported_at[node.node_id] > SILENCE_TIMEOUT_SECONDS
-        is_slow = node.node_id in self._sessions.get_slow_ids()
+        is_slow = self._sessions.is_slow(node.node_id)
         wave_seconds = extend_timeout(WAVE_TIMEOUT_SECONDS) if is_slow else WAVE_TIMEOUT_SECONDS
         if node.state is NodeState.UPGRADING and (is_silent or now - self._changed_at > wave_seconds):
             message = (

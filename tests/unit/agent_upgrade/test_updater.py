@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_agent.timeouts import extend_timeouts_while
 from fairlead_agent.upgrade.record import CURRENT_TAG, PREVIOUS_TAG, Phase, UpgradeFiles, UpgradeRecord
-from fairlead_agent.upgrade.steps import Action
+from fairlead_agent.upgrade.steps import TRIAL_TIMEOUT_SECONDS, Action
 from fairlead_agent.upgrade.updater import Updater
+from fairlead_controller.reconcile.agent_upgrades import SILENCE_TIMEOUT_SECONDS
 from fairlead_testing.agent.fake_agent_docker import AGENT, BODY, BOOT_TAG, OLD_ID, FakeAgentDocker
 
 NEW_IMAGE, NEW_ID = "fairlead/agent:0.3.0-build.bbbbbbbbbbbb", f"sha256:{'b' * 64}"
@@ -96,6 +98,14 @@ async def test_rollback_restores_the_old_container_and_records_the_reason_and_lo
     assert server.docker.by_name[AGENT] is old
     assert term in server.files.record.reason
     assert server.files.record.log == f"log of {NEW_ID}"
+
+
+async def test_overloaded_server_gets_a_longer_trial_and_rolls_back_before_the_controller_gives_up() -> None:
+    server = Server("silent")
+    with extend_timeouts_while(lambda: True):
+        assert await server.run()
+    server.assert_runs_only(OLD_ID)
+    assert 2 * TRIAL_TIMEOUT_SECONDS < server.now < SILENCE_TIMEOUT_SECONDS
 
 
 async def test_full_disk_does_not_block_a_rollback() -> None:
