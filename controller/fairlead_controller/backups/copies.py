@@ -140,10 +140,10 @@ class SnapshotCopies:
             await self._delete_file(record, copy)
             await self._records.update(record.name, partial(remove_copy, copy=copy))
 
-    def _rank_source(self, copy: SnapshotCopy) -> tuple[bool, int]:
-        """Put disconnected nodes last, because reading from one first waits for its agent."""
+    def _rank_source(self, copy: SnapshotCopy) -> tuple[bool, bool, int]:
+        """Put slow and disconnected nodes last, because reading from one can wait long for its agent."""
         is_disconnected = bool(copy.node_id) and copy.node_id not in self._deps.sessions.get_connected_ids()
-        return is_disconnected, READ_ORDER.index(copy.location)
+        return is_disconnected, self._deps.sessions.is_slow(copy.node_id), READ_ORDER.index(copy.location)
 
     def _get_lock(self, name: str, copy: SnapshotCopy) -> asyncio.Lock:
         return self._locks.setdefault((name, copy), asyncio.Lock())
@@ -180,7 +180,7 @@ class SnapshotCopies:
         digest, size_bytes = hashlib.sha256(), 0
 
         async def read_chunk() -> bytes:
-            async with timeout_unless_slow(STALL_TIMEOUT_SECONDS, self._deps.sessions.has_slow_node):
+            async with timeout_unless_slow(STALL_TIMEOUT_SECONDS, partial(self._deps.sessions.is_slow, copy.node_id)):
                 return await pipe.read()
 
         try:

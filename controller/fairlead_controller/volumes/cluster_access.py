@@ -68,6 +68,10 @@ class ClusterAccess:
         """The IDs of the nodes that no request, spec or label removes from the cluster."""
         return list_placed_ids(self.state.cluster, self.state.fleet)
 
+    def has_slow_node(self) -> bool:
+        """Return whether a node of this cluster is slow now."""
+        return any(self.deps.sessions.is_slow(node.id) for node in self.members.values())
+
     def locate(self, volume: Volume, preferred: str = "") -> str:
         """Return a volume's node. For a shared volume, any member replaces a preferred node that has left."""
         if volume.node or preferred in self.members:

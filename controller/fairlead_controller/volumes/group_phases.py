@@ -122,6 +122,6 @@ async def _record_restore(runner: PhaseRunner) -> None:
         return
     backup_id = operation.backup.id if operation.backup else ""
     with suppress(FairleadError, TimeoutError):
-        timeout = timeout_unless_slow(RECORD_TIMEOUT_SECONDS, runner.access.deps.sessions.has_slow_node)
+        timeout = timeout_unless_slow(RECORD_TIMEOUT_SECONDS, runner.access.has_slow_node)
         async with timeout, runner.open_repository() as repository:
             await repository.record_restore(backup_id, operation.installed_generation)

@@ -345,7 +345,7 @@ async def _wait_until(
     access: ClusterAccess, condition: Callable[[], Awaitable[bool]], seconds: float, subject: str
 ) -> None:
     try:
-        async with timeout_unless_slow(seconds, access.deps.sessions.has_slow_node):
+        async with timeout_unless_slow(seconds, access.has_slow_node):
             while not await condition():  # noqa: ASYNC110 - the agents offer no watch
                 await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:

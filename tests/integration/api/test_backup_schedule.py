@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -11,6 +12,8 @@ import grpc
 import pytest
 
 from fairlead.agent.v1 import snapshots_pb2, snapshots_pb2_grpc
+from fairlead_controller.dispatch.relay_pipe import BufferedRelayPipe
+from fairlead_controller.dispatch.slow_nodes import SlowNodes
 from fairlead_controller.model.backups.snapshot import (
     BackupStatus,
     BackupStep,
@@ -278,6 +281,23 @@ async def test_read_continues_with_the_next_copy_and_repairs_the_damaged_one(lab
     assert await lab.read(name) == CONTENT
     await lab.advance()
     assert lab.storages.controller.contents[name] == CONTENT
+
+
+@pytest.mark.parametrize("is_holder_slow", [False, True])
+async def test_slow_node_does_not_delay_the_read_of_another_copy(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, is_holder_slow: bool
+) -> None:
+    """The agents and the CLI stop a download long before an extended timeout expires."""
+    [record] = (await lab.advance(1)).snapshots
+    [holder_id] = {copy.node_id for copy in record.copies if copy.location is CopyLocation.NODE}
+    lab.storages.controller.damage(record.name)
+    slow_id = holder_id if is_holder_slow else "another-node"
+    monkeypatch.setattr(SlowNodes, "is_slow", lambda self, node_id: node_id == slow_id)
+    monkeypatch.setattr(SlowNodes, "get_ids", lambda self: frozenset({slow_id}))
+    monkeypatch.setattr("fairlead_controller.backups.copies.STALL_TIMEOUT_SECONDS", 0.01)
+    monkeypatch.setattr("fairlead_wire.protocol.slowness.SLOW_FACTOR", 1e6)
+    monkeypatch.setattr(BufferedRelayPipe, "read", lambda self: asyncio.Event().wait())
+    assert await asyncio.wait_for(lab.read(record.name), 10) == CONTENT
 
 
 async def test_only_control_plane_nodes_of_the_cluster_can_download(lab: Lab) -> None:
