@@ -18,8 +18,7 @@ from fairlead_testing.lab.workstation import Workstation, open_workstation, prov
 # `etcd-disk` measures this machine's disk, which all servers share.
 INSTALL_OPTIONS = "--skip-check etcd-disk --sudo-password-file password -y"
 KUBELET_MIN_FREE_FRACTION = 0.15
-MAX_INSTALLATION_BYTES = 25 * 2**30
-"""The space that the soak test needs, with two Kubernetes versions and a replaced server."""
+MAX_INSTALLATION_BYTES = 12 * 2**30
 GREETING = "hello"
 APP = """
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: web}, spec: {accessModes: [ReadWriteOnce],

@@ -11,17 +11,22 @@ from fairlead_testing.lab.agent_images import CRASH_AFTER_CONNECTING, build_agen
 from fairlead_testing.lab.systemd_servers import read_boot_id, run_on_server
 from fairlead_testing.soak.application import SITE, build_budget
 from fairlead_testing.soak.cluster import APPLY, CLUSTER, Soak
-from fairlead_testing.soak.history import Check, KnownFault, Probe, check_waves
+from fairlead_testing.soak.history import Check, KnownFault, Probe, Problem, check_waves
 from fairlead_testing.soak.step import Step
 
 DRAIN_LIMITS = {Probe.VOLUME: 300}
 """A pod with a local volume cannot move, so it is down while its node is drained."""
+INGRESS_RESTART_LIMITS = {Probe.SITE: 20, Probe.SERVICE: 20}
+"""A new ingress pod returns 404 until it has its routes. Probes can miss that, so it is not a `KnownFault`."""
 EARLY_WAVE = {Check.EARLY_WAVE: KnownFault("A wave does not wait for the pods that the previous wave evicted.")}
 
 
 @contextmanager
 def watch_waves(soak: Soak) -> Iterator[None]:
-    """Check that each drain in the block waits for the workload. The store's node is not the last to be drained."""
+    """Check that each wave in the block, including the last, waits for the pods that it has stopped.
+
+    The store starts slowly, and its node is not the last to be drained, so a wave that ends early is always noticed.
+    """
     first, *_, last = sorted(soak.model.members)
     if soak.find_volume_node() == last:
         soak.move_volume(first)
@@ -29,6 +34,11 @@ def watch_waves(soak: Soak) -> Iterator[None]:
     yield
     history = soak.workload.history
     history.problems += check_waves([sample for sample in history.samples if sample.time > started])
+    is_workload_ready = soak.workload.take_sample().is_workload_ready
+    addons = soak.user.json(f"fairlead cluster show {CLUSTER}")["addons"]
+    if not is_workload_ready or any(addon["state"] != "healthy" for addon in addons):
+        history.problems.append(Problem(Check.EARLY_WAVE, "the command returned before all pods were ready"))
+        soak.wait_until_ready()
 
 
 @contextmanager
@@ -85,7 +95,7 @@ def _list_upgrade_states(soak: Soak) -> list[str]:
 
 
 STEPS = [
-    Step("reboot", reboot_nodes, DRAIN_LIMITS | {Probe.PORT: 400}, EARLY_WAVE),
+    Step("reboot", reboot_nodes, DRAIN_LIMITS | INGRESS_RESTART_LIMITS | {Probe.PORT: 400}, EARLY_WAVE),
     Step("agent-upgrade", upgrade_agents),
     Step("chart-upgrade", upgrade_chart),
 ]
