@@ -54,8 +54,8 @@ def test_step(soak: Soak, summary: Summary, step: Step, request: pytest.FixtureR
         print(soak.installed.describe())
         request.session.shouldfail = f"the cluster is in an unknown state after the step {step.name}"
         raise
-    if failures := list_failures(problems, step.known):
+    if failures := list_failures(problems, step.known_faults):
         pytest.fail("\n".join(failures), pytrace=False)
     record.outcome = "xfailed" if problems else "passed"
     if problems:
-        pytest.xfail(" ".join(fault.reason for fault in step.known.values()))
+        pytest.xfail(" ".join(fault.reason for fault in step.known_faults.values()))

@@ -157,12 +157,12 @@ def check_waves(samples: Sequence[Sample]) -> list[Problem]:
     return []
 
 
-def list_failures(problems: Sequence[Problem], known: Mapping[str, KnownFault]) -> list[str]:
+def list_failures(problems: Sequence[Problem], known_faults: Mapping[str, KnownFault]) -> list[str]:
     """Return why a step fails: its new problems, and its known faults that did not occur."""
     failures = [
         f"{problem.code}: {problem.message}"
         for problem in problems
-        if problem.code not in known or problem.seconds > known[problem.code].seconds
+        if problem.code not in known_faults or problem.seconds > known_faults[problem.code].seconds
     ]
-    fixed = known.keys() - {problem.code for problem in problems}
+    fixed = known_faults.keys() - {problem.code for problem in problems}
     return failures + [f"{code}: this known fault did not occur. Remove it from the step." for code in sorted(fixed)]

@@ -18,14 +18,14 @@ class Step:
     """One operation or fault, and its expected effect on the workload.
 
     `run` returns when its last command has succeeded, or as soon as the controller reports `ready`. `limits` has the
-    seconds for which a probe may fail. All other probes must not fail at all. `known` has the problems that Fairlead
-    still has, by probe or check. `after` names a step that runs earlier with every seed.
+    seconds for which a probe may fail. All other probes must not fail at all. `known_faults` has the problems that
+    Fairlead still has, by probe or check. `after` names a step that runs earlier with every seed.
     """
 
     name: str
     run: Callable[[Soak], None]
     limits: Mapping[Probe, float] = field(default_factory=dict)
-    known: Mapping[str, KnownFault] = field(default_factory=dict)
+    known_faults: Mapping[str, KnownFault] = field(default_factory=dict)
     after: str = ""
 
 

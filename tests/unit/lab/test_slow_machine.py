@@ -76,6 +76,7 @@ def test_retry_waits_for_an_agent_that_has_missed_its_heartbeats(tmp_path, monke
 )
 def test_stalled_operation_names_the_step_that_has_started(monkeypatch, stalled, ending):
     others = [Step(component="etcd", state=state, message="other") for state in ("healthy", "waiting", "pending")]
+    client = Mock(context=Mock(file="ci.json"))
 
     async def follow_forever(client, operation, display, observe):
         observe(Operation(steps=[*others, *stalled]))
@@ -83,7 +84,7 @@ def test_stalled_operation_names_the_step_that_has_started(monkeypatch, stalled,
 
     monkeypatch.setattr(fleet, "OPERATION_STALL_SECONDS", 0)
     monkeypatch.setattr(fleet, "follow_operation", follow_forever)
-    monkeypatch.setattr(fleet, "run_with_client", lambda target, work: asyncio.run(work(Mock())))
+    monkeypatch.setattr(fleet, "run_with_client", lambda target, work: asyncio.run(work(client)))
     with pytest.raises(FairleadError) as caught:
         fleet.watch_operation(fleet.ClusterTarget(None, "lab", "retry"), Operation(), print, lambda _: False)
     assert caught.value.message.endswith(ending)

@@ -23,6 +23,7 @@ from fairlead_wire.errors import Invalid
 from fairlead_wire.kubernetes.helm_charts import MAX_RELEASES
 from fairlead_wire.protocol.conditions import DISK_PRESSURE, MISSING_CNI, observe_condition
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.hook_logs import format_hook_log, remove_hook_log
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.reasons import Reason
 
@@ -166,7 +167,10 @@ def test_operation_waits_for_the_cni_only_if_a_chart_installs_it(template, has_c
     assert world.progress().done != has_cni
 
 
-@pytest.mark.parametrize(("message", "is_named"), [("untolerated taint", True), ("exited with code 1\nlog", False)])
+@pytest.mark.parametrize(
+    ("message", "is_named"),
+    [("untolerated taint", True), (remove_hook_log(format_hook_log("default/hook", "log")), False)],
+)
 def test_failed_release_names_a_blocking_node_condition_unless_its_pod_has_run(message, is_named):
     node = build_node(1, capabilities=tuple(Capability))
     cluster = build_cluster(charts=[{"name": "a", "chart": "./app"}])
