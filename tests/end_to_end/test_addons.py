@@ -88,6 +88,8 @@ def test_stateful_set_data_persists_until_its_pvc_is_deleted(installed, me):
 
 
 def test_ingress_and_http_route_serve_their_hostnames(installed, me):
+    # Traefik prefers any matching Ingress to an HTTPRoute, and the Ingress of `start_app` matches every hostname.
+    installed.kubectl("delete", "ingress/web", "--namespace=default", "--ignore-not-found")
     me.apply_objects(
         build_ingress("both", {"a.example.internal": "two", "b.example.internal": "three"}),
         build_http_route("two", "c.example.internal"),

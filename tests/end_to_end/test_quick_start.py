@@ -74,7 +74,11 @@ def test_everyday_docker_commands_manage_a_container_on_a_node(installed: Instal
         return installed.shell(open_node, f"docker ps -aq --no-trunc -f name=^{CONTAINER}$").split()
 
     docker("pull", "nginx")
-    assert "nginx:latest" in docker("images", "--format", "{{.Repository}}:{{.Tag}}").splitlines()
+    installed.shell(open_node, "docker image inspect nginx")
+    # Docker 26 with the containerd image store does not list a pulled image that shares a layer with a loaded one.
+    names = "{{.Repository}}:{{.Tag}}"
+    listed = installed.shell(open_node, f"docker images --format '{names}'").split()
+    assert set(docker("images", "--format", names).split()) == set(listed) != set()
     options = ("-d", "--name", CONTAINER, "-e", "WORD=hello", "--entrypoint", "sh")
     container_id = docker("run", *options, "nginx", "-c", SCRIPT)
     assert list_ids() == [container_id]
