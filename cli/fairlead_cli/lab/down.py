@@ -10,7 +10,7 @@ from fairlead_cli.lab.controller import group, postgres, process
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 
-REMOVE_TIMEOUT_SECONDS = 120.0
+REMOVE_TIMEOUT_SECONDS = 600.0  # the volumes of an installed server have many gigabytes
 KINDS = ("container", "network", "volume")  # in removal order, because containers use networks and volumes
 REMOVE_FLAGS = {"container": ["--force", "--volumes"], "network": [], "volume": ["--force"]}
 
