@@ -13,7 +13,6 @@ import pytest
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2, restores_pb2
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead_controller.model.backups.snapshot import Verification
-from fairlead_controller.reconcile import transitions
 from fairlead_testing.controller.cluster_client import RUNNING, SUCCEEDED, SUPERSEDED, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, build_spec, run_restorable_cluster
@@ -245,7 +244,7 @@ async def test_snapshot_with_another_service_cidr_is_refused(lab: RestorableClus
 async def test_restore_fails_if_pods_cannot_resolve_names(
     lab: RestorableCluster, anna: RestoreClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(transitions, "VERIFY_SECONDS", 0)
+    monkeypatch.setattr("fairlead_controller.plan.status.restored_health.VERIFY_SECONDS", 0)
     agent = lab.agents["lab-1"]
     await lab.disconnect("lab-1")
     agent.facts, agent.failed_checks = replace(agent.facts, asks_questions=True), ("dns",)
