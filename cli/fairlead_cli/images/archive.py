@@ -14,7 +14,7 @@ import json
 import shutil
 import tarfile
 from collections.abc import Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any
@@ -29,11 +29,13 @@ KEY_LABEL = labels.KEY_LABEL
 BLOBS_DIRECTORY = "blobs/sha256"
 FULL_NAME_ANNOTATION = "io.containerd.image.name"
 LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar"
+ZSTD_LAYER_TYPE = f"{LAYER_TYPE}+zstd"
 CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
 INDEX_TYPE = "application/vnd.oci.image.index.v1+json"
 CHUNK_BYTES = 1 << 20
 TAR_MAGIC_OFFSET = 257
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 
 
 @dataclass(frozen=True)
@@ -48,6 +50,8 @@ class Blob:
     size: int
     offset: int = 0
     index: BlockIndex | None = None
+    is_zstd: bool = False
+    """Set for a layer that stays compressed, because Python before 3.14 cannot decompress zstd."""
 
     def open(self) -> IO[bytes]:
         """Open the file's content at the start of the blob."""
@@ -149,7 +153,7 @@ def build_manifest(image: Image) -> dict[str, Any]:
         "schemaVersion": 2,
         "mediaType": MANIFEST_TYPE,
         "config": image.config.to_descriptor(CONFIG_TYPE),
-        "layers": [layer.to_descriptor(LAYER_TYPE) for layer in image.layers],
+        "layers": [layer.to_descriptor(ZSTD_LAYER_TYPE if layer.is_zstd else LAYER_TYPE) for layer in image.layers],
     }
 
 
@@ -196,7 +200,7 @@ def read_docker_manifest(archive: Path) -> list[dict[str, Any]]:
 
 
 def unpack_images(archive: Path, directory: Path, *, in_place: bool = False) -> list[Image]:
-    """Extract the images of a complete archive into a directory as blobs, decompressing their layers.
+    """Extract the images of a complete archive into a directory as blobs, decompressing their gzip layers.
 
     With `in_place`, an uncompressed layer is neither copied nor hashed. Its blob points into the archive, and has the
     digest from the image's configuration. Writing a bundle and loading an image both verify that digest.
@@ -216,7 +220,8 @@ def unpack_images(archive: Path, directory: Path, *, in_place: bool = False) -> 
                 path = directory / f"layer-{number}"
                 with path.open("wb") as target:
                     shutil.copyfileobj(open_decompressed(_open_member(tar, member)), target, CHUNK_BYTES)
-                layers.append(adopt_blob(directory, path))
+                is_zstd = _open_member(tar, member).read(len(ZSTD_MAGIC)) == ZSTD_MAGIC
+                layers.append(replace(adopt_blob(directory, path), is_zstd=is_zstd))
             images.append(Image(config, tuple(layers), tuple(entry["RepoTags"] or ())))
     return images
 

@@ -205,3 +205,12 @@ def test_compressed_layer_is_not_read_in_place(tmp_path):
     archive.write_archive([archive.Image(image.config, (compressed,), ())], tmp_path / "saved.tar")
     [unpacked] = archive.unpack_images(tmp_path / "saved.tar", tmp_path, in_place=True)
     assert b"".join(unpacked.layers[0].read_chunks()) == content
+
+
+def test_zstd_layer_has_its_media_type_in_the_manifest(tmp_path):
+    [image] = archive.read_images_in_place(build_tool_image(tmp_path))
+    zstd = archive.add_blob(tmp_path, bytes.fromhex("28b52ffd2000010000"))
+    archive.write_archive([archive.Image(image.config, (image.layers[0], zstd), ())], tmp_path / "saved.tar")
+    [unpacked] = archive.unpack_images(tmp_path / "saved.tar", tmp_path)
+    media_types = [layer["mediaType"] for layer in archive.build_manifest(unpacked)["layers"]]
+    assert media_types == [archive.LAYER_TYPE, "application/vnd.oci.image.layer.v1.tar+zstd"]

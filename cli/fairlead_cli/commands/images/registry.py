@@ -268,7 +268,7 @@ def _push_image(context: typer.Context, docker: EngineImages, name: str, referen
 
 
 def _export_image(docker: EngineImages, name: str, scratch: Path) -> archive.Image:
-    """Export an image from a Docker Engine into blobs with uncompressed layers, as nodes receive them."""
+    """Export an image from a Docker Engine into blobs, as nodes receive them. Only zstd layers stay compressed."""
     saved = scratch / "saved.tar"
     docker.save(name, saved)
     # Docker's archives may have no image names, which `read_images_in_place` requires.
