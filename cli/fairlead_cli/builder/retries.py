@@ -13,6 +13,9 @@ from fairlead_cli.images.progress import StepReporter
 T = TypeVar("T")
 
 DELAYS_SECONDS = (1, 4, 15)
+MAX_REQUESTED_DELAY_SECONDS = 60
+"""A longer Retry-After is not awaited, because a login or a mirror is faster."""
+REQUESTED_DELAY = re.compile(r"\(retry after (\d+) s\)")
 PERMANENT_FAILURE = re.compile(
     "not found|no matching manifest|unknown revision|410:? gone|denied|forbidden|unauthorized"
     "|certificate|checksum mismatch|larger than|no space left|no such file|not installed|lists no proxy"
@@ -37,9 +40,11 @@ def retry_transfer(
         except ImageError as error:
             if not should_retry(error.message):
                 raise
+            requested = map(int, REQUESTED_DELAY.findall(error.message))
+            delays = [delay, *(seconds for seconds in requested if seconds <= MAX_REQUESTED_DELAY_SECONDS)]
             cause = error.message.strip().splitlines()[-1].strip()
             step.update(f"retrying ({attempt} of {len(DELAYS_SECONDS)}) after an error: {cause}")
-        for _ in range(delay):
+        for _ in range(max(delays)):
             time.sleep(1)
             step.tick()  # stops a canceled build
     return transfer()

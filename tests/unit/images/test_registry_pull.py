@@ -9,6 +9,7 @@ import ssl
 import time
 from contextlib import ExitStack
 from dataclasses import replace
+from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -193,6 +194,16 @@ def test_only_temporary_failures_are_retried(registry, pull, status, attempts):
     with pytest.raises(ImageError, match=str(status)):
         pull(registry.url)
     assert len(registry.requests) == attempts
+
+
+@pytest.mark.parametrize(("header", "seconds"), [("45", 45), ("21600", 0), ("soon", 0)])
+def test_short_rate_limit_is_awaited(registry, pull, monkeypatch, header, seconds):
+    sleeps = []
+    monkeypatch.setattr("fairlead_cli.builder.retries.time", SimpleNamespace(sleep=sleeps.append))
+    responses = {f"{PATH}/manifests/1": (429, {"Retry-After": header}, b"")}
+    registry.intercept = lambda request: responses.pop(request.path, None)
+    pull(registry.url)
+    assert sum(sleeps) == seconds
 
 
 def test_interrupted_layer_is_downloaded_again(registry, pull, image):

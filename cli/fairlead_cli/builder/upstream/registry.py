@@ -163,6 +163,8 @@ def _read_content(reply: http.client.HTTPResponse, max_bytes: int) -> Iterator[b
 def _build_status_failure(reply: http.client.HTTPResponse) -> DownloadFailed:
     """Describe a status with its standard phrase, from which `may_be_temporary` decides. Servers may send none."""
     phrase = http.client.responses.get(reply.status, "")
+    if re.fullmatch("[0-9]{1,9}", seconds := reply.headers.get("Retry-After", "")):
+        phrase += f" (retry after {seconds} s)"
     return DownloadFailed(f"{_get_origin(reply.url)} returned {reply.status} {phrase}")
 
 
