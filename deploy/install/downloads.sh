@@ -5,7 +5,7 @@ probe_seconds=15
 print_download_settings() {
   set +e
   if has_program curl || has_program python3; then echo can_probe=1; fi
-  env | grep -E '^(FAIRLEAD_[A-Z]+_MIRROR|GOPROXY)=' | sed -e 's#//[^/]*@#//#g' -e 's#[^/=,|]*@##g'
+  env | grep -E '^(FAIRLEAD_[A-Z]+_MIRROR|GOPROXY)=' | sed -e 's#//[^/]*@#//#g' -e 's#//[^/:,|]*:[^,|]*@#//#g' -e 's#[^/=,|]*@##g'
   grep -qs '^GOPROXY=' "${HOME:-/root}/.config/go/env" && echo has_go_settings=1
   { env; cat /etc/pip.conf /etc/xdg/pip/pip.conf "${HOME:-/root}/.pip/pip.conf" "${HOME:-/root}/.config/pip/pip.conf"; } 2>/dev/null |
     grep -Eiq '^(pip_)?(index.url|no.index|proxy|config_file) *[=:]' && echo has_pip_settings=1

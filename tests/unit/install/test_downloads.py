@@ -178,7 +178,7 @@ def test_proxy_of_the_server_is_used(host, mirror, start_site):
     assert mirror.paths == []
 
 
-@pytest.mark.parametrize("login", ["user:secret", "user:secret==", "user:secret@1"])
+@pytest.mark.parametrize("login", ["user:secret", "user:secret==", "user:secret@1", "user:secret/1=="])
 def test_settings_on_the_server_are_followed_without_credentials(curl_host, mirror, start_site, monkeypatch, login):
     own = start_site()
     monkeypatch.delenv("GOPROXY")
