@@ -23,6 +23,8 @@ _SHORT_CREDENTIALS = (
     # The password in a URL. `Path` removes one of the two slashes. Advice uses the placeholder PASSWORD.
     # Without a password, the pattern consumes the rest of the word, so that no later match searches it again.
     re.compile(r'\w:/{1,2}[^\s/:"\[]{0,200}+:(?!\d++[/?]|PASSWORD@)(?:([^\s`]+)@(?!sha256:)|[^\s`]*+)'),
+    # A password or token in the query of a URL.
+    re.compile(r'[?&][\w.-]{0,40}(?:password|passwd|pwd|secret|token|api[_-]?key|signature)=([^\s&`"]++)', re.I),
 )
 
 

@@ -15,10 +15,10 @@ import yaml
 
 from fairlead_agent.releases.api import ReleaseError
 from fairlead_agent.releases.records import HelmRecord
+from fairlead_wire.credentials import HIDDEN, find_credentials, hide_credentials
 from fairlead_wire.kubernetes.object_fields import get_map
 from fairlead_wire.util.helm_yaml import TextLoader
 
-HIDDEN = "[hidden]"
 _MIN_LENGTH = 4
 _GO_ESCAPES = {ord(letter): f"\\u{ord(letter):04x}" for letter in "<>&"}
 _SECRET_KEY = re.compile(r"pass|pwd|secret|token|key|credential|auth|dsn|connection|private|license", re.IGNORECASE)
@@ -27,7 +27,7 @@ _OCTAL = re.compile(r"0[0-7]+")
 _SWITCHES = frozenset(("true", "false", "null", "none"))
 _SETTING = re.compile(r"""^[ \t]*+(?:export +)?["']?([\w.-]++)["']?[ \t]*+[:=](.+)$""", re.MULTILINE)
 _URL_PASSWORD = re.compile(r"(://[^\s/:@]{0,200}:)([^\s@]{1,500})@")
-_JSON_WEB_TOKEN = re.compile(r"(?<![\w-])eyJ[\w-]++\.[\w-]++\.[\w-]*+")
+"""Also matches a password that starts like a port, as in `://app:12/ab@db`, which `hide_credentials` keeps."""
 
 
 def list_release_secrets(values_files: Iterable[str], records: Iterable[HelmRecord] = ()) -> set[str]:
@@ -56,14 +56,14 @@ def describe_withheld_error(problem: ReleaseError) -> str:
 
 
 def redact(text: str, secrets: Iterable[str]) -> str:
-    """Return a text without these secrets, service account tokens, and passwords in URLs."""
+    """Return a text without these secrets, private keys, tokens, and passwords in URLs."""
     values = {value for secret in secrets for value in (secret, *_list_inner_secrets(secret))}
     values.update([number for value in values for number in _list_number_forms(value)])
     forms = {form for value in values if len(value) >= _MIN_LENGTH for form in _list_forms(value)}
     for form in sorted(forms, key=len, reverse=True):
         if len(form) >= _MIN_LENGTH:
             text = text.replace(form, HIDDEN)
-    return _URL_PASSWORD.sub(rf"\1{HIDDEN}@", _JSON_WEB_TOKEN.sub(HIDDEN, text))
+    return hide_credentials(_URL_PASSWORD.sub(rf"\1{HIDDEN}@", text))
 
 
 def list_secret_data(secret: Mapping[str, Any]) -> Iterator[str]:
@@ -102,6 +102,7 @@ def _list_children(value: Mapping[Any, Any] | list[Any]) -> list[tuple[str, Any]
 def _list_inner_secrets(secret: str) -> Iterator[str]:
     """Yield the passwords in a secret that is a URL or a configuration file."""
     yield from (match[2] for match in _URL_PASSWORD.finditer(secret))
+    yield from find_credentials(secret)
     for key, text in _SETTING.findall(secret):
         value = text.strip().rstrip(",;").strip("\"'")
         if _SECRET_KEY.search(key) and value.lower() not in _SWITCHES:

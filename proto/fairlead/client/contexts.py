@@ -110,7 +110,7 @@ def load(path: Path) -> Context:
     try:
         return _parse_context(path, json.loads(read_text(path)))
     except FileNotFoundError:
-        raise Missing(f"Context {path.stem!r} not found ({path}).", _LIST_CONTEXTS_HINT) from None
+        raise Missing(f"Context file {path.absolute()} not found.", _MISSING_FILE_HINT) from None
     except (OSError, ValueError) as error:
         raise Invalid(f"Cannot read the context file {path}: {error}.", _RECREATE_HINT) from None
 
@@ -186,7 +186,11 @@ def find(name: str = "", directory: Path | None = None) -> Context:
             "No context is configured, so there is no controller to connect to.",
             _FIRST_CONTEXT_HINT.format(directory=(directory or config_directory()) / "contexts"),
         )
-    return load(context_path(selected, directory))
+    path = context_path(selected, directory)
+    try:
+        return load(path)
+    except Missing:
+        raise Missing(f"Context {selected!r} not found ({path}).", _LIST_CONTEXTS_HINT) from None
 
 
 def _parse_context(path: Path, content: object) -> Context:
@@ -219,6 +223,7 @@ def _parse_addresses(path: Path, content: dict[str, object], key: str) -> tuple[
 
 _LIST_CONTEXTS_HINT = "Run `fairlead context ls` to list contexts."
 _FILE_HINT = "To use a context file, pass its path in --context or FAIRLEAD_CONTEXT."
+_MISSING_FILE_HINT = "Check the path, or copy the context file to it with mode 0600."
 _FIRST_CONTEXT_HINT = (
     "Set up servers with `fairlead install`, or a local lab with `fairlead lab up`. To use an existing controller, run "
     "`fairlead login` with an invitation, or copy the context file of `fairlead-controller init` into {directory}."

@@ -38,6 +38,7 @@ from fairlead_agent.releases.redaction import HIDDEN, list_release_secrets, reda
         ("password: 2024-13-45", "2024-13-45"),
         ("password: correct'horse", "correct'\\''horse"),
         ("dsn: postgres://app:correct-horse@db", "correct-horse"),
+        ("dsn: postgres://db/app?password=correct-horse&user=app", "correct-horse"),
         ("secretFile: |\n  user = app\n  password = 'correct-horse'", "correct-horse"),
     ],
 )
@@ -66,6 +67,10 @@ def test_data_of_secrets_and_passwords_in_urls_are_hidden():
     secrets = list_release_secrets((), [HelmRecord({"manifest": secret})])
     text = redact("Z2VuZXJhdGVk generated typed postgres://app:horse@db", secrets)
     assert text == f"{HIDDEN} {HIDDEN} {HIDDEN} postgres://app:{HIDDEN}@db"
+
+
+def test_token_in_the_query_of_a_url_is_hidden():
+    assert redact("GET /hook?access_token=horse&id=1", ()) == f"GET /hook?access_token={HIDDEN}&id=1"
 
 
 def test_other_values_stay_readable():

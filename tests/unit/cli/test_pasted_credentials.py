@@ -16,7 +16,7 @@ from fairlead_cli.contexts import format_program
 from fairlead_cli.main import main
 from fairlead_controller import app as controller_app
 from fairlead_controller.api.subjects import describe_subject
-from fairlead_wire.errors import FairleadError, Invalid
+from fairlead_wire.errors import FairleadError, Invalid, Missing
 
 KEY_LINES = ["MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgNotARealKey0/ab+", "Zq8" * 21 + "A", "c2hvcnQgbGFzdA=="]
 KEY = "\n".join(("-----BEGIN PRIVATE KEY-----", *KEY_LINES, "-----END PRIVATE KEY-----\n"))
@@ -32,6 +32,7 @@ CREDENTIALS = {
     "invitation": f"{TOKEN}@127.0.0.1:1",
     "url": "postgres://app:topsecret/x@127.0.0.1/db",
     "url-with-email": "postgres://ann@example.com:topsecret@127.0.0.1/db",
+    "url-with-query": "postgres://127.0.0.1/db?user=app&password=topsecret&sslmode=require",
     "random-key": "wJalrXUtnFEMI/K7MDENG/bPxRfiCYtopsecret0",
 }
 each_credential = pytest.mark.parametrize("value", CREDENTIALS.values(), ids=CREDENTIALS)
@@ -140,6 +141,7 @@ def test_api_errors_and_the_audit_log_do_not_repeat_a_credential_in_a_name(kind)
         f"Cannot pull oci://registry:5000/shop@sha256:{'ab' * 32} for ssh://admin@web-1:22.",
         "Cannot reach https://[2001:db8::1]:8443/charts/shop@v1.",
         "Cannot open https://id.example.com:8443?login_hint=ann@example.com.",
+        "Cannot open https://example.com/?token_type=bearer&key=name.",
         'The response was {"issuer":"https://id.example.com","email":"ann@example.com"}.',
         "The file must start with -----BEGIN PRIVATE KEY-----, and a token with FLT1-.",
     ],
@@ -187,6 +189,13 @@ def test_advice_selects_the_file_and_not_a_saved_context_with_its_name(tmp_path)
     contexts.save(contexts.Context(**FIELDS))
     commands = [shlex.split(format_program(contexts.find(value))) for value in (str(file), "ci")]
     assert commands == [["fairlead", "--context", str(file)], ["fairlead", "--context", "ci"]]
+
+
+@pytest.mark.parametrize(("value", "lists_contexts"), [("keys/ci", False), ("ci.json", False), ("ci", True)])
+def test_only_a_missing_name_gets_the_advice_to_list_contexts(value, lists_contexts):
+    with pytest.raises(Missing) as raised:
+        contexts.find(value)
+    assert ("context ls" in raised.value.next_step) == lists_contexts
 
 
 def test_saved_context_whose_name_ends_like_a_file_is_still_found():
