@@ -157,7 +157,7 @@ class FleetAccess:
             program = contexts.format_program(self.get_context())
             raise Refused(
                 "The controller was restored, and the restore is not confirmed. Nothing was changed.",
-                f"Review `{program} fleet show`, and run `fairlead fleet confirm`.",
+                f"Review `{program} fleet show`, and run `{program} fleet confirm`.",
             )
 
     def save_context(self) -> str:
