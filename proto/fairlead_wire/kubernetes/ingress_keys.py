@@ -76,6 +76,19 @@ class KeyIndex:
         return sorted(collisions)
 
 
+def find_reserved_keys(ingress: Mapping[str, Any], namespaces: Iterable[str]) -> Iterator[tuple[KeyUse, str]]:
+    """Yield each key of an Ingress that can also belong to one of these namespaces, together with that namespace."""
+    own = ingress["metadata"]["namespace"]
+    for other in namespaces:
+        if other.partition("-")[0] != own.partition("-")[0] or f"{own}-".startswith(f"{other}-"):
+            continue
+        prefix = _WORD.findall(other)
+        for kind, name, words in _list_keys(ingress):
+            min_own_words = 2 if kind == "Service" else 1  # a Service has a name and a port
+            if words[: len(prefix)] == prefix and len(words) >= len(prefix) + min_own_words:
+                yield KeyUse(own, ingress["metadata"]["name"], kind, name), other
+
+
 def is_served(ingress: Mapping[str, Any]) -> bool:
     """Return whether an Ingress has the class of the ingress add-on, or no class."""
     annotations = ingress["metadata"].get("annotations") or {}

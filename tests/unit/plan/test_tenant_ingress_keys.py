@@ -7,6 +7,7 @@ import pytest
 
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan.desired.addons.tenant_ingress_keys import COLLISION_POLICY, PREFIX_POLICY
+from fairlead_controller.plan.impact.tenants import plan_checks
 from fairlead_testing.planner.ingresses import build_ingress
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.kubernetes.ingress_keys import KeyIndex
@@ -40,6 +41,32 @@ def test_only_equal_keys_of_one_kind_in_different_namespaces_collide(other, kind
 )
 def test_ingress_without_a_service_has_no_key(spec):
     assert KeyIndex([ADMIN, {**build_ingress("shop/admin-web", "web"), "spec": spec}]).list_collisions() == []
+
+
+def list_reserved(ingress, old, new):
+    namespaces = [{"metadata": {"name": name}} for name in ("shop", "shop-admin")]
+    objects = {"ingresses": [ingress], "namespaces": namespaces}
+    checks = (check for check in plan_checks(old, new) if "namespaces" in check.resources)
+    return [(impact.kind, impact.subject) for check in checks for impact in check.find(objects)]
+
+
+@pytest.mark.parametrize(
+    ("tenant", "ingress", "is_named"),
+    [
+        ("shop", build_ingress("shop/www", "admin-api"), True),
+        ("shop-admin", build_ingress("shop/www", "web", secret="admin-tls"), True),
+        ("shop-new", build_ingress("shop/www", "new-api", ingressClassName="nginx"), True),
+        ("shop", build_ingress("shop/www", "admin"), False),
+        ("shop", ADMIN, False),
+        ("blog", build_ingress("shop/www", "admin-api"), False),
+    ],
+)
+def test_plan_names_an_ingress_once_when_its_key_becomes_reserved(tenant, ingress, is_named):
+    new = replace(build_cluster(tenants={tenant: {}}), edition=LATEST_EDITION)
+    expected = [("object-rejected", f"ingress/shop/{ingress['metadata']['name']}")] if is_named else []
+    assert list_reserved(ingress, replace(new, edition=Edition.TENANT_TLS_SECRETS), new) == expected
+    assert list_reserved(ingress, replace(build_cluster(), edition=LATEST_EDITION), new) == expected
+    assert list_reserved(ingress, new, new) == []
 
 
 def build_policies(edition):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from decimal import Decimal
 from functools import partial
 
@@ -21,7 +21,7 @@ from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_viol
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.quantities import parse_quantity
-from fairlead_wire.kubernetes.ingress_keys import REMEDY, KeyIndex
+from fairlead_wire.kubernetes.ingress_keys import REMEDY, KeyIndex, find_reserved_keys
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 _WORKLOADS = {
@@ -62,6 +62,12 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
             ("ingresses",),
             _find_tls_secrets,
         )
+    if reserving := _list_tenants_with_key_rules(new) - _list_tenants_with_key_rules(old):
+        yield ImpactCheck(
+            "which Ingresses use names that are reserved for another namespace",
+            ("ingresses", "namespaces"),
+            partial(_find_reserved_names, reserving),
+        )
     losing_admins = {
         name: tenant
         for name, tenant in before.items()
@@ -86,6 +92,24 @@ def _find_collisions(objects: Objects) -> Iterator[Impact]:
     for collision in KeyIndex(objects["ingresses"]).list_collisions():
         subject = f"ingress/{collision.first.namespace}/{collision.first.ingress}"
         yield Impact(ImpactKind.INGRESS_COLLISION, subject, f"{collision.describe()} {REMEDY}")
+
+
+def _list_tenants_with_key_rules(cluster: Cluster) -> set[str]:
+    return set(cluster.spec.spec.tenants) if cluster.edition >= Edition.TENANT_INGRESS_KEYS else set()
+
+
+def _find_reserved_names(tenants: Set[str], objects: Objects) -> Iterator[Impact]:
+    """Yield an impact for each existing key that the admission policies of these tenants would reject as a new key."""
+    namespaces = {*tenants, *(namespace["metadata"]["name"] for namespace in objects["namespaces"])}
+    for ingress in objects["ingresses"]:
+        others = namespaces if ingress["metadata"]["namespace"] in tenants else tenants
+        for use, other in sorted(set(find_reserved_keys(ingress, others))):
+            message = (
+                f"Traefik's key for {use} is reserved for namespace {other}. The Ingress keeps working, but cannot be "
+                f"created again after it is deleted. Rename the {use.kind} so that {use.namespace}-NAME does not start "
+                f"with {other}."
+            )
+            yield Impact(ImpactKind.OBJECT_REJECTED, f"ingress/{format_name(ingress)}", message)
 
 
 def find_tls_secrets_in_manifests(cluster: Cluster, objects: Iterable[ObjectSpec]) -> Iterator[Impact]:
