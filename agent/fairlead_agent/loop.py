@@ -23,7 +23,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 from fairlead_agent.config import ETCD_DATA_DIRECTORY
@@ -159,7 +159,7 @@ class AgentLoop:
 
     def report_overload(self, until: float) -> None:
         """Record that the server counts as overloaded until a monotonic time."""
-        self._submit(lambda view, now: replace(view, overloaded_until=until))
+        self._submit(partial(events.record_overload, until=until))
 
     def request_restart(self, process: Process) -> None:
         """Restart a component's container, unless the process has ended since."""

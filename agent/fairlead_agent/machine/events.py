@@ -14,6 +14,8 @@ from fairlead_wire.protocol.assignment import Assignment, FileSpec
 from fairlead_wire.protocol.task import OnChange, TaskSpec
 
 _COALESCE_SECONDS = 0.05
+# Each overload lasts at least 30 seconds, so this many cover the longest extension of a timeout.
+_MAX_OVERLOADS = 120
 # Backoffs with these key prefixes are reset by a new assignment.
 _RESET_BACKOFF_PREFIXES = ("task/", "image/", "file/", "certificates/", "again/", "actions")
 
@@ -117,6 +119,13 @@ def record_session_end(view: View) -> View:
 def record_condition(view: View, now: Moment, name: str, message: str) -> View:
     """Store a node condition's message in the agent's view of its node. A node without tasks records no conditions."""
     return replace(view, conditions={**view.conditions, name: message}) if view.assignment.tasks else view
+
+
+def record_overload(view: View, now: Moment, until: float) -> View:
+    """Start a period of overload, or extend the current one."""
+    if view.is_overloaded(now):
+        return replace(view, overloads=(*view.overloads[:-1], (view.overloads[-1][0], until)))
+    return replace(view, overloads=(*view.overloads, (now.monotonic, until))[-_MAX_OVERLOADS:])
 
 
 def record_docker_event(view: View, now: Moment, component: str = "") -> View:

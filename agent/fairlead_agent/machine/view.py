@@ -338,7 +338,7 @@ class View:
     - `uncertain`: components whose last change failed, perhaps halfway, with no listing started since.
     - `assigned_at`: when the latest assignment arrived, if that was after the agent's start.
     - `fetched_at`: when the last image arrived for a component without a container.
-    - `overloaded_until`: until when the server counts as short of CPU, memory or disk I/O.
+    - `overloads`: the start and end of each recent period in which the server was short of CPU, memory or disk I/O.
     - `first_attempt_at`: when an object from the cluster spec last got the first result for its digest.
     - `queue_limits`: how many instructions of each object queue may be in flight.
     - `check_statuses`: the results of connectivity checks, by name.
@@ -373,7 +373,7 @@ class View:
     uncertain: frozenset[str] = frozenset()
     assigned_at: float = -inf
     fetched_at: float = -inf
-    overloaded_until: float = -inf
+    overloads: tuple[tuple[float, float], ...] = ()
     first_attempt_at: float = -inf
     queue_limits: Mapping[Queue, int] = field(default_factory=dict)
     listing_due: float = 0.0
@@ -435,11 +435,15 @@ class View:
 
     def is_overloaded(self, now: Moment) -> bool:
         """Return whether the server is short of CPU, memory or disk I/O."""
-        return now.monotonic < self.overloaded_until
+        return bool(self.overloads) and now.monotonic < self.overloads[-1][1]
 
     def compute_deadline(self, started_at: float, seconds: float) -> float:
-        """Return when a timeout expires. It restarts after an overload of the server, up to a limit."""
-        return min(max(started_at, self.overloaded_until) + seconds, started_at + extend_timeout(seconds))
+        """Return when a timeout expires. It pauses while the server is overloaded, up to a limit."""
+        deadline = started_at + seconds
+        for since, until in self.overloads:
+            if since < deadline and until > started_at:
+                deadline += until - max(since, started_at)
+        return min(deadline, started_at + extend_timeout(seconds))
 
     def is_lane_free(self, lane: str, now: Moment) -> bool:
         """Return whether an action may start in this lane (mutual exclusion key): none is running or backing off."""
