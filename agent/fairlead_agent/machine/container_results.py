@@ -117,7 +117,7 @@ def record_probe(view: View, instruction: RunProbe, value: ProbeResult, now: Mom
     health = view.health.get(instruction.container_id)
     if health is None:
         return view
-    health = apply_probe_result(health, value, now, view.is_overloaded(now))
+    health = apply_probe_result(health, value, now, instruction.seconds)
     view = copy_view(view, health={**view.health, instruction.container_id: health})
     if value.node is not None:
         view = record_node_status(view, value.node)

@@ -1,8 +1,8 @@
 """Schedules readiness probes and interprets their results. Only `liveness` restarts an unhealthy container.
 
 A probe that times out proves less than one that is refused, because the component may only be slow. It is repeated at
-once with a longer timeout. A component that responds within that time stays healthy. A frozen component is unhealthy
-after those two probes, which take about as long as three refused ones.
+once with a longer timeout, which an overloaded server uses for every probe. A component that responds within that time
+stays healthy. Otherwise it is unhealthy at once, so that a frozen etcd member does not count toward quorum for long.
 """
 
 from __future__ import annotations
@@ -63,13 +63,10 @@ def reset_after_restart(health: ContainerHealth, now: Moment) -> ContainerHealth
     )
 
 
-def apply_probe_result(
-    health: ContainerHealth, result: ProbeResult, now: Moment, is_overloaded: bool = False
-) -> ContainerHealth:
-    """Return a container's health after one more probe.
+def apply_probe_result(health: ContainerHealth, result: ProbeResult, now: Moment, seconds: float) -> ContainerHealth:
+    """Return a container's health after one more probe, whose timeout was `seconds`.
 
-    It is healthy after one success, and unhealthy after three consecutive failures. The second timeout in a row counts
-    twice, unless the server is overloaded.
+    It is healthy after one success. It is unhealthy after three consecutive failures, or after the longer timeout.
     """
     if result.healthy:
         due = now.compute_next_tick(HEALTHY_INTERVAL_SECONDS)
@@ -86,7 +83,8 @@ def apply_probe_result(
             ready_at=now.monotonic,
         )
     timeouts = health.timeouts + 1 if result.timed_out else 0
-    misses = health.misses + (2 if timeouts == 2 and not is_overloaded else 1)
+    is_frozen = result.timed_out and seconds >= SLOW_PROBE_TIMEOUT_SECONDS
+    misses = health.misses + (FAILURE_THRESHOLD if is_frozen else 1)
     healthy = health.healthy and misses < FAILURE_THRESHOLD
     return replace(
         health,
