@@ -10,8 +10,9 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import clusters_pb2, snapshots_pb2
+from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
-from fairlead_cli.commands.snapshots import CREATE_TIMEOUT_SECONDS, create_private_file, download_snapshot
+from fairlead_cli.commands.snapshots import create_private_file, download_snapshot
 from fairlead_cli.framework.options import ClusterName, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_wire.display.formatting import get_short_name
@@ -77,7 +78,7 @@ async def _download(client: Client, cluster: str, snapshot: str, out: Path) -> s
     name = f"snapshots/{snapshot}"
     if not snapshot:
         creation = snapshots_pb2.CreateSnapshotRequest(cluster=cluster)
-        name = (await client.call(client.snapshots.CreateSnapshot, creation, CREATE_TIMEOUT_SECONDS)).snapshot.name
+        name = (await client.call(client.snapshots.CreateSnapshot, creation, SNAPSHOT_CALL_SECONDS)).snapshot.name
     await download_snapshot(client, name, out / "snapshot.db", out / "encryption-config.yaml")
     return name
 

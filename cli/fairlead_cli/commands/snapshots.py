@@ -15,6 +15,7 @@ from typing import Annotated, Any, BinaryIO
 import typer
 
 from fairlead.api.v1 import snapshots_pb2
+from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
 from fairlead_cli.client import Client
 from fairlead_cli.commands.restore import add_snapshot_commands
 from fairlead_cli.commands.snapshot_upload import upload_snapshot
@@ -48,8 +49,6 @@ from fairlead_wire.kubernetes.encryption import IDENTITY_KEY_ID
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.reasons import Reason
 
-# Longer than the 70 minutes that the controller allows a slow node.
-CREATE_TIMEOUT_SECONDS = 4500.0
 VERIFY_TIMEOUT_SECONDS = 3600.0
 IDLE_TIMEOUT_SECONDS = 60.0
 PLAIN_TEXT_WARNING = (
@@ -82,7 +81,7 @@ def create(
 
     async def work(client: Client) -> snapshots_pb2.Snapshot:
         request = snapshots_pb2.CreateSnapshotRequest(cluster=f"clusters/{name}")
-        response = await client.call(client.snapshots.CreateSnapshot, request, CREATE_TIMEOUT_SECONDS)
+        response = await client.call(client.snapshots.CreateSnapshot, request, SNAPSHOT_CALL_SECONDS)
         snapshot: snapshots_pb2.Snapshot = response.snapshot
         _print_warnings(response.warnings)
         if out is not None:

@@ -28,6 +28,8 @@ from fairlead_wire.util.cancellation import is_cancelled
 CALL_SECONDS = 10.0
 # For calls in which the controller waits for nodes. Those waits have their own limits, whose errors are more specific.
 NODE_CALL_SECONDS = 1800.0
+# Longer than the 70 minutes that the controller allows a slow node for a snapshot.
+SNAPSHOT_CALL_SECONDS = 4500.0
 # Such a call fails sooner if health checks get no response for `HUNG_SECONDS`. Keepalive pings do not detect a blocked
 # event loop in the controller, because gRPC's own threads respond to them.
 HEALTH_CHECK_SECONDS = 10.0
@@ -162,7 +164,7 @@ class Connection:
                 pending: Awaitable[T] = asyncio.create_task(_read_notice_and_response(call, self.on_wait))
             else:
                 pending = call = method(request, timeout=timeout)
-            async with self._fail_if_hung() if timeout >= NODE_CALL_SECONDS else nullcontext():
+            async with self._fail_if_hung(address) if timeout >= NODE_CALL_SECONDS else nullcontext():
                 response: T = await self._leader.wait_for_response(pending, is_interruptible)
         self._has_connected = self._has_answered = True
         if isinstance(call, grpc.aio.Call):
@@ -170,24 +172,25 @@ class Connection:
         return response
 
     @asynccontextmanager
-    async def _fail_if_hung(self) -> AsyncIterator[None]:
+    async def _fail_if_hung(self, address: str) -> AsyncIterator[None]:
         """Cancel the block and raise `SlowController` if the controller stops responding to health checks."""
         try:
             async with asyncio.timeout(HUNG_SECONDS) as deadline:
-                monitor = asyncio.create_task(self._extend_while_responding(deadline))
+                monitor = asyncio.create_task(self._extend_while_responding(deadline, address))
                 try:
                     yield
                 finally:
                     monitor.cancel()
         except TimeoutError:
             self._leader.report_silence()
-            raise slow_controller(replace(self.context, endpoint=self._leader.current.address), HUNG_SECONDS) from None
+            raise slow_controller(replace(self.context, endpoint=address), HUNG_SECONDS) from None
 
-    async def _extend_while_responding(self, deadline: asyncio.Timeout) -> None:
+    async def _extend_while_responding(self, deadline: asyncio.Timeout, address: str) -> None:
         """Restart a timeout after each health check. A check that fails at once also shows that nothing hangs."""
         while True:
             await asyncio.sleep(HEALTH_CHECK_SECONDS)
-            if self._leader.is_closed:
+            has_failed_over = self._leader.current.address != address  # the call stays with the previous controller
+            if self._leader.is_closed or has_failed_over:
                 return
             await check_health(self._leader.current.calls, NODE_CALL_SECONDS)
             if not deadline.expired():
