@@ -343,6 +343,12 @@ def test_unsuitable_snapshot_is_refused(record, reason):
     assert find_refusal(build_restore_world().restore, record) == reason
 
 
+def test_recovery_is_refused_while_healthy_members_are_only_silent():
+    state = build_restore_world().snapshot()
+    silent = replace(state, fleet=replace(state.fleet, silent=state.fleet.reachable))
+    assert find_refusal(restore_requests.plan_recovery, silent, 0, "op-1", NOW) == Reason.QUORUM_AVAILABLE
+
+
 def test_requests_are_refused_in_the_wrong_state():
     world = build_restore_world()
     assert find_refusal(world.recover) == Reason.QUORUM_AVAILABLE

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.validation.component_options import OptionSchema
 from fairlead_controller.plan.validation.upgrade import names, readiness, removed_apis, versions
@@ -116,6 +117,12 @@ def test_control_plane_must_be_reachable_and_healthy(state):
     assert not [*readiness.check_control_plane(state)]
     broken = without_connection(with_task_state(state, "lab-1", catalog.ETCD, TaskState.UNHEALTHY), "lab-3")
     assert [finding.node for finding in readiness.check_control_plane(broken)] == ["lab-1", "lab-3"]
+
+
+def test_silent_control_plane_node_blocks_an_upgrade(state):
+    node = readiness.list_nodes(state, NodeRole.CONTROL_PLANE)[0]
+    silent = replace(state, fleet=replace(state.fleet, silent=frozenset({node.id})))
+    assert [finding.node for finding in readiness.check_control_plane(silent)] == [node.name]
 
 
 def test_current_revision_must_be_applied(state):

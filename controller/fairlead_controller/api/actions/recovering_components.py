@@ -13,7 +13,7 @@ from fairlead_controller.grpc_server.wait_notices import announce_wait
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.plan.validation.upgrade.readiness import describe_recovery_wait
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.slowness import SLOW_FACTOR
+from fairlead_wire.protocol.slowness import extend_timeout
 
 RECOVERY_SECONDS = 45.0
 """A component that lost its leader lease restarts in this time. Older clients wait 60 s for the whole call."""
@@ -31,8 +31,9 @@ async def read_recovered_state(
     started_at = loop.time()
     while True:
         state = await deps.reconciler.read_state(cluster)
-        wait = describe_recovery_wait(state)
-        seconds = RECOVERY_SECONDS * (SLOW_FACTOR if state.fleet.has_slow_member(cluster.name) else 1)
+        slow_wait = describe_recovery_wait(state, only_slow_nodes=True)
+        wait = slow_wait or describe_recovery_wait(state, only_slow_nodes=False)
+        seconds = extend_timeout(RECOVERY_SECONDS) if slow_wait else RECOVERY_SECONDS
         if not wait or loop.time() >= started_at + seconds:
             return state
         with suppress(Refused):

@@ -36,13 +36,13 @@ def get_member_ids(state: ClusterState) -> frozenset[str]:
 
 def get_healthy_member_ids(state: ClusterState) -> frozenset[str]:
     """Return the IDs of the connected nodes whose etcd member is healthy."""
-    return _get_reported_healthy_ids(state) - state.fleet.silent
+    return get_reported_healthy_ids(state) - state.fleet.silent
 
 
 def find_stop_blocker(state: ClusterState, node_id: str) -> str:
     """Return why stopping etcd on this node would lose quorum, or an empty string if it may be stopped."""
     voting = get_member_ids(state)
-    if len(voting) < MIN_HA_MEMBERS or node_id not in _get_reported_healthy_ids(state):
+    if len(voting) < MIN_HA_MEMBERS or node_id not in get_reported_healthy_ids(state):
         return ""  # stopping an unhealthy member does not reduce the healthy count
     remaining = len(get_healthy_member_ids(state) - {node_id})
     needed = compute_quorum(len(voting))
@@ -54,7 +54,7 @@ def find_stop_blocker(state: ClusterState, node_id: str) -> str:
     )
 
 
-def _get_reported_healthy_ids(state: ClusterState) -> frozenset[str]:
+def get_reported_healthy_ids(state: ClusterState) -> frozenset[str]:
     """Return the IDs of the reachable nodes that last reported a healthy etcd member, including silent nodes."""
     return frozenset(
         node_id for node_id in get_member_ids(state) & state.fleet.reachable if _is_member_healthy(state, node_id)

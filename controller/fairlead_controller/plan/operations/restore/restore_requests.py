@@ -68,7 +68,7 @@ def plan_recovery(state: ClusterState, known_revision: int, operation_id: str, n
             f"Run `fairlead why {cluster.name}` to see what the restore waits for.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )
-    if quorum.get_healthy_member_ids(state):
+    if quorum.get_reported_healthy_ids(state):
         raise Refused(
             f"Cluster {cluster.name} does not need a recovery: etcd has quorum.",
             "To replace a failed control plane node, run `fairlead node replace NAME`.",

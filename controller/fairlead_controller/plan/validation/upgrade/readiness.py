@@ -41,7 +41,7 @@ def is_agent_current(node: Node) -> bool:
 def check_control_plane(current: ClusterState) -> Iterator[Finding]:
     """Yield an error for each unreachable control plane node, and for each unhealthy control plane component."""
     for node in list_nodes(current, NodeRole.CONTROL_PLANE):
-        if node.id not in current.fleet.reachable:
+        if node.id not in current.fleet.reachable or node.id in current.fleet.silent:
             yield build_error(
                 CONTROL_PLANE_HEALTH,
                 "The control plane node is unreachable, so the health of its etcd member is unknown.",
@@ -59,11 +59,13 @@ def check_control_plane(current: ClusterState) -> Iterator[Finding]:
                 )
 
 
-def describe_recovery_wait(state: ClusterState) -> str:
+def describe_recovery_wait(state: ClusterState, only_slow_nodes: bool) -> str:
     """Return a control plane component that was healthy before, or a slow node that does not respond, or ""."""
     fleet = state.fleet
     for claim in fleet.list_claims(state.cluster.name):
         node = fleet.get_node(claim.node_id)
+        if only_slow_nodes and node.id not in fleet.slow:
+            continue
         if node.id not in fleet.reachable:
             if node.id in fleet.slow:
                 return f"the agent on {node.name} to reconnect"
