@@ -81,10 +81,6 @@ class Sessions(Protocol):
         """Return whether the node is one of `get_slow_ids`."""
         ...
 
-    def has_slow_node(self) -> bool:
-        """Return whether any node is slow. Use this for the timeout of work that can involve several nodes."""
-        ...
-
     def get_ahead_agents(self) -> Mapping[str, AheadAgent]:
         """Return the connected agents that have newer state than the database, by node ID."""
         ...

@@ -17,6 +17,7 @@ from fairlead.api.v1.reboots_pb2_grpc import RebootServiceStub
 from fairlead_agent.effects import HostFailure, ProbeResult
 from fairlead_agent.inspection.host_inspection import TIMEOUT_SECONDS, StepRunner
 from fairlead_agent.inspection.response import InspectionResponder
+from fairlead_controller.api.actions import live_objects
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.plan.catalog import SCHEDULER
 from fairlead_controller.plan.desired.connectivity_checks import DNS
@@ -26,10 +27,11 @@ from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.mixed.fleet import MixedFleet
 from fairlead_testing.simulation.process import use_process_clocks
 from fairlead_testing.simulation.restore import scenario as scenarios
-from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME
+from fairlead_testing.simulation.restore.scenario import CLUSTER, CLUSTER_NAME
 from fairlead_testing.simulation.schedule import Schedule
 from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.upgrade.scenario import NEW, UpgradeScenario, change_spec
+from fairlead_wire.errors import Overdue
 from fairlead_wire.protocol.assignment import Question
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.grpc_status import from_rpc_error
@@ -123,6 +125,12 @@ class Scenario(UpgradeScenario):
         request = nodes_pb2.CheckNodesRequest(names=["nodes/lab-1"])
         [check] = (await self._call(NodeServiceStub, "CheckNodes", request)).checks
         return {finding.check for finding in check.findings}
+
+    async def mark_as_slow(self, name: str) -> None:
+        """Let the controller count a node as slow for two minutes."""
+        deps = self.fleet.controller.subsystems.deps
+        state = await deps.reconciler.read_state(self.fleet.read_cluster())
+        deps.sessions._slow.add(next(node.id for node in state.fleet.nodes if node.name == name))
 
     async def freeze_components(self, server: SimulatedServer) -> None:
         """Let the server's probes time out, and return when its components are reported as unhealthy."""
@@ -248,16 +256,39 @@ def test_request_waits_for_briefly_unhealthy_components(command: str, tmp_path: 
     run(test, tmp_path, servers=control_planes, control_planes=control_planes)
 
 
-def test_upgrade_is_refused_if_components_stay_unhealthy(tmp_path: Path) -> None:
+def test_frozen_components_of_an_overloaded_server_are_soon_unhealthy(tmp_path: Path) -> None:
+    async def test(scenario: Scenario) -> None:
+        await scenario.assert_success()
+        await scenario.freeze_components(scenario.fleet.servers[0])
+
+    run(test, tmp_path, starve, servers=1)
+
+
+def test_slow_worker_does_not_extend_the_listing_of_objects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live_objects, "run_on_control_plane", lambda *arguments: asyncio.Event().wait())
+
+    async def test(scenario: Scenario) -> None:
+        for slow_name, is_extended in (("lab-2", False), ("lab-1", True)):
+            await scenario.mark_as_slow(slow_name)
+            started_at = scenario.now
+            with pytest.raises(Overdue):
+                await live_objects.list_objects(scenario.fleet.controller.subsystems.deps, CLUSTER, "pods")
+            assert (scenario.now - started_at > 2 * live_objects.LIST_TIMEOUT_SECONDS) == is_extended
+
+    run(test, tmp_path)
+
+
+def test_upgrade_is_refused_if_components_stay_unhealthy_even_with_a_slow_worker(tmp_path: Path) -> None:
     async def test(scenario: Scenario) -> None:
         await scenario.freeze_components(scenario.fleet.servers[0])
+        await scenario.mark_as_slow("lab-2")
         started_at = scenario.now
         with pytest.raises(AioRpcError) as caught:
             await scenario.upgrade()
         assert from_rpc_error(caught.value).reason == Reason.UPGRADE_BLOCKED
         assert scenario.now - started_at < 60, "older clients give up after 60 s"
 
-    run(test, tmp_path, servers=1)
+    run(test, tmp_path)
 
 
 @slow

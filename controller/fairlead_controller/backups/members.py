@@ -11,6 +11,8 @@ from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
+from fairlead_controller.ports import Sessions
+from fairlead_controller.store.port import Store
 from fairlead_wire.display.formatting import format_size
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.reasons import Reason
@@ -58,6 +60,13 @@ def require_disk_space(state: BackupState, node: Node, size_bytes: int) -> None:
             "Free disk space on the node, or lower `spec.components.kubelet.config.evictionHard`.",
             reason=Reason.DISK_FULL,
         )
+
+
+async def build_slowness_check(store: Store, sessions: Sessions, cluster: str) -> Callable[[], bool]:
+    """Return a function that reports whether a control plane node of the cluster is slow."""
+    claims = await store.read(lambda repositories: repositories.claims.all())
+    node_ids = [claim.node_id for claim in claims if claim.cluster == cluster and claim.role is NodeRole.CONTROL_PLANE]
+    return lambda: any(map(sessions.is_slow, node_ids))
 
 
 async def list_connected_members(deps: BackupDependencies, cluster: Cluster) -> list[Member]:

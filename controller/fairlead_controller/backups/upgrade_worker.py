@@ -15,7 +15,7 @@ import structlog
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.creation import SnapshotCreator
 from fairlead_controller.backups.dependencies import BackupDependencies
-from fairlead_controller.backups.members import require_cluster
+from fairlead_controller.backups.members import build_slowness_check, require_cluster
 from fairlead_controller.backups.policy.upgrades import UpgradeStep, find_reusable_snapshot, find_upgrade_step
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords
 from fairlead_controller.backups.rehearsal import Rehearser
@@ -100,6 +100,7 @@ class UpgradeWorker:
     async def _compute_result(self, step: UpgradeStep) -> RollingOperation:
         """Return the operation with the step's result, or with its error if the retries do not succeed in time."""
         loop, first_failures = asyncio.get_running_loop(), dict[float, float]()
+        is_slow = await build_slowness_check(self._deps.store, self._deps.sessions, step.cluster)
         while True:
             try:
                 return await (self._rehearse(step) if step.is_rehearsal else self._create_snapshot(step))
@@ -112,7 +113,7 @@ class UpgradeWorker:
                 timeout = ERROR_TIMEOUT_SECONDS
                 _log.exception("upgrade step failed", cluster=step.cluster, phase=step.rolling.phase)
             failing_seconds = loop.time() - first_failures.setdefault(timeout, loop.time())
-            if failing_seconds >= (extend_timeout(timeout) if self._deps.sessions.has_slow_node() else timeout):
+            if failing_seconds >= (extend_timeout(timeout) if is_slow() else timeout):
                 return replace(step.rolling, error=message)
             await asyncio.sleep(RETRY_SECONDS)
 

@@ -130,9 +130,6 @@ class SessionRegistry:
     def get_silent_ids(self) -> frozenset[str]:
         return self._presence.get_silent_ids()
 
-    def has_slow_node(self) -> bool:
-        return bool(self._slow.get_ids())
-
     def is_slow(self, node_id: str) -> bool:
         """Return whether the node is overloaded or sends its heartbeats late."""
         return self._slow.is_slow(node_id)

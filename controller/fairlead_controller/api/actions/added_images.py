@@ -71,7 +71,7 @@ async def _find_loaded(deps: ApiDependencies, node_id: str, references: Collecti
     """Return the images that a node has, for example from `fairlead bundle load`."""
     request = session_pb2.Instruction(find_images=images_pb2.FindImages(references=references))
     try:
-        async with timeout_unless_slow(FIND_TIMEOUT_SECONDS, deps.sessions.has_slow_node):
+        async with timeout_unless_slow(FIND_TIMEOUT_SECONDS, lambda: deps.sessions.is_slow(node_id)):
             result = await deps.instructions.execute(node_id, request, FIND_TIMEOUT_SECONDS)
     except (FairleadError, TimeoutError):
         return set()

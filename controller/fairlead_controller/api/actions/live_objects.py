@@ -8,6 +8,7 @@ from typing import Any
 from fairlead.agent.v1 import listing_pb2, session_pb2
 from fairlead_controller.api.actions.control_planes import RETRY_HINT, run_on_control_plane
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.backups.members import build_slowness_check
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_wire.errors import Overdue
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
@@ -27,8 +28,9 @@ async def list_objects(
     """
     query = listing_pb2.ListObjects(resource=resource, namespace=namespace, field_selector=field_selector)
     objects: list[dict[str, Any]] = []
+    is_slow = await build_slowness_check(deps.store, deps.sessions, cluster)
     try:
-        async with timeout_unless_slow(LIST_TIMEOUT_SECONDS, deps.sessions.has_slow_node):
+        async with timeout_unless_slow(LIST_TIMEOUT_SECONDS, is_slow):
             while True:
                 instruction = session_pb2.Instruction(list_objects=query)
                 _, result = await run_on_control_plane(deps, cluster, APISERVER, instruction, PAGE_TIMEOUT_SECONDS)

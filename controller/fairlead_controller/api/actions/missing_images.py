@@ -112,7 +112,7 @@ class NodeImageService(images_pb2_grpc.ImageServiceServicer):
         try:
             # This timeout also covers waiting for a reconnecting agent, and the retry.
             async with timeout_unless_slow(
-                FIND_TIMEOUT_SECONDS + FIND_MARGIN_SECONDS, self._deps.sessions.has_slow_node
+                FIND_TIMEOUT_SECONDS + FIND_MARGIN_SECONDS, lambda: self._deps.sessions.is_slow(requirement.node.id)
             ):
                 result = await self._run_instruction(requirement.node, instruction, FIND_TIMEOUT_SECONDS)
         except TimeoutError:

@@ -11,6 +11,7 @@ from fairlead.agent.v1 import session_pb2, snapshots_pb2
 from fairlead.api.v1 import nodes_pb2
 from fairlead_controller.api.actions.live_objects import list_objects
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.backups.members import build_slowness_check
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
 from fairlead_controller.model.event import EventFilter
 from fairlead_controller.model.node import Node, NodeRole
@@ -85,7 +86,8 @@ async def inspect_workloads(
     is_replaced: bool = False,
 ) -> list[NodeImpact]:
     """Return the volumes and pods that are tied to each of these nodes, if all of them leave together."""
-    if deps.sessions.has_slow_node():
+    is_slow = await build_slowness_check(deps.store, deps.sessions, cluster.name)
+    if is_slow():
         timeout_seconds = extend_timeout(timeout_seconds)
     deadline = asyncio.get_running_loop().time() + timeout_seconds
     selector = f"spec.nodeName={names[0]}" if len(names) == 1 else ""

@@ -11,6 +11,7 @@ from fairlead_controller.api.access import ADMINS, get_caller
 from fairlead_controller.api.actions.control_planes import run_on_control_plane
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.backups.members import build_slowness_check
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.errors import FairleadError
@@ -49,7 +50,8 @@ async def fetch_previews(
         except FairleadError as error:
             results[key] = error.message
 
+    is_slow = await build_slowness_check(deps.store, deps.sessions, plan.cluster)
     with suppress(TimeoutError):
-        async with timeout_unless_slow(PREVIEW_TIMEOUT_SECONDS, deps.sessions.has_slow_node):
+        async with timeout_unless_slow(PREVIEW_TIMEOUT_SECONDS, is_slow):
             await asyncio.gather(*(fetch(key) for key in results if f"{KIND}/{key}" in manifests))
     return results
