@@ -309,7 +309,14 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     guard = policy.find_removal_refusal if isinstance(policy, NodePolicy) else policy.find_file_refusal
     host = LinuxHost(reader, guard, paths, state=config.state)
     refusal = policy.find_reboot_refusal() if isinstance(policy, NodePolicy) else policy.find_check_refusal()
-    rebooter = HostRebooter(paths, config.state / "last-reboot", host.read_boot_id, refusal, run_on_host)
+    rebooter = HostRebooter(
+        paths,
+        config.state / "last-reboot",
+        host.read_boot_id,
+        refusal,
+        run_on_host,
+        prepare=members.transfer_leadership,
+    )
     clock = Clock(time.monotonic, time.time, random.SystemRandom().random)
     reporter = Reporter()
     event_queue = EventQueue()

@@ -1,4 +1,4 @@
-"""Adds and removes etcd members one at a time, through the API of this node's member.
+"""Adds and removes etcd members one at a time, and transfers leadership, through the API of this node's member.
 
 A new member first copies the data as a non-voting learner. Each step is derived from the current member list, so any
 control plane node can repeat it after any interruption.
@@ -7,6 +7,7 @@ control plane node can repeat it after any interruption.
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Sequence
 from typing import Any
 
@@ -19,7 +20,9 @@ from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.etcd_members import Member, MembershipChange, decode_change, encode_members
 
 MEMBER_API_PATH = "/v3/cluster/member"
+MAINTENANCE_API_PATH = "/v3/maintenance"
 THREADS = 1
+_log = logging.getLogger(__name__)
 
 
 class EtcdMembershipClient:
@@ -46,30 +49,49 @@ class EtcdMembershipClient:
             members = await self._list_members()
             if step := choose_next_call(members, change):
                 call, content = step
-                await self._call_member_api(call, content)
+                await self._call_api(call, content)
                 members = await self._list_members()
         except HostFailure as failure:
-            return ApplyResult(False, True, str(failure))
+            return ApplyResult(False, True, f"{failure} (will retry)")
         blocker = describe_pending_change(members, change)
         return ApplyResult(not blocker, bool(blocker), blocker, encode_members(members))
+
+    async def transfer_leadership(self) -> None:
+        """If this node's member is the leader, let another voter lead. A failure is only logged.
+
+        The loss of the leader stalls all writes until the next election, and drops those in progress.
+        """
+        try:
+            status = await self._call_api("status", {}, MAINTENANCE_API_PATH)
+        except HostFailure:
+            return  # a worker, or a member that is down
+        own_id = status["header"]["member_id"]
+        if status.get("leader") != own_id:
+            return
+        try:
+            voter_ids = [str(int(member.id, 16)) for member in await self._list_members() if member.is_voter]
+            if successor := next((voter_id for voter_id in voter_ids if voter_id != own_id), None):
+                await self._call_api("transfer-leadership", {"targetID": successor}, MAINTENANCE_API_PATH)
+        except HostFailure as failure:
+            _log.warning("etcd remains the leader: %s", failure)
 
     def close(self) -> None:
         """Stop the HTTP client's thread and close its connections."""
         self._calls.close()
 
     async def _list_members(self) -> tuple[Member, ...]:
-        response = await self._call_member_api("list", {"linearizable": True})
+        response = await self._call_api("list", {"linearizable": True})
         return tuple(parse_member(entry) for entry in response.get("members", ()))
 
-    async def _call_member_api(self, call: str, content: dict[str, Any]) -> dict[str, Any]:
-        """Call a method of etcd's member API and return the response. Raises `HostFailure` with etcd's message."""
+    async def _call_api(self, call: str, content: dict[str, Any], path: str = MEMBER_API_PATH) -> dict[str, Any]:
+        """Call a method of etcd's API and return the response. Raises `HostFailure` with etcd's message."""
         body = json.dumps(content).encode()
-        status, text = await self._calls.request("POST", f"{MEMBER_API_PATH}/{call}", body, "application/json")
+        status, text = await self._calls.request("POST", f"{path}/{call}", body, "application/json")
         if status == 200:
             response: dict[str, Any] = json.loads(text)
             return response
         reason = extract_error_message(text).removeprefix("etcdserver: ") if status else text
-        raise HostFailure(f"cannot {_CALL_DESCRIPTIONS[call]}: {reason} (will retry)")
+        raise HostFailure(f"cannot {_CALL_DESCRIPTIONS[call]}: {reason}")
 
 
 _CALL_DESCRIPTIONS = {
@@ -77,6 +99,8 @@ _CALL_DESCRIPTIONS = {
     "add": "add the etcd member",
     "promote": "promote the etcd learner to a voting member",
     "remove": "remove the etcd member",
+    "status": "read the status of etcd",
+    "transfer-leadership": "transfer the leadership of etcd",
 }
 
 

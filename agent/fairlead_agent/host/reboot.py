@@ -38,7 +38,8 @@ class HostRebooter:
     """Reboots the server if the node policy allows it. Implements `effects.Rebooter`.
 
     `record` is the file that stores the last operation and the boot in which it requested the reboot. `refusal` is the
-    reason why the node policy forbids reboots, or empty. `run` runs a program of the host.
+    reason why the node policy forbids reboots, or empty. `run` runs a program of the host. `prepare` runs before the
+    reboot of an operation.
     """
 
     paths: HostPaths
@@ -47,6 +48,7 @@ class HostRebooter:
     refusal: str
     run: Callable[[Sequence[str]], Awaitable[None]]
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    prepare: Callable[[], Awaitable[None]] | None = None
 
     async def reboot_once(self, operation_id: str) -> None:
         """Return if the server has rebooted for this operation. Otherwise reboot it, which ends this process.
@@ -58,6 +60,8 @@ class HostRebooter:
         if recorded_operation == operation_id and recorded_boot != boot_id:
             return
         command = self._require_command()
+        if self.prepare:
+            await self.prepare()
         write_private(self.record, f"{operation_id} {boot_id}".encode())
         await self._request_reboot(command)
         await self.sleep(SHUTDOWN_TIMEOUT_SECONDS)

@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from fairlead_agent.components.etcd_members import (
+    MAINTENANCE_API_PATH,
     MEMBER_API_PATH,
     EtcdMembershipClient,
     choose_next_call,
@@ -87,6 +88,26 @@ async def test_members_are_listed_only_with_quorum(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("fairlead_agent.components.etcd_members.HttpCalls", lambda *_: calls)
     await EtcdMembershipClient("client.crt", "ca.crt").apply(encode_change(NO_CHANGE))
     assert json.loads(calls.request.call_args.args[2]) == {"linearizable": True}
+
+
+@pytest.mark.parametrize(
+    ("leader", "voters", "targets"),
+    [("31", ["31", "53"], ["53"]), ("53", ["31", "53"], []), ("31", ["31"], []), (None, [], [])],
+    ids=["leader", "follower", "only voter", "no etcd"],
+)
+async def test_only_a_leader_transfers_leadership_to_another_voter(monkeypatch, leader, voters, targets) -> None:
+    members = [{"ID": "42", "name": "learner", "isLearner": True}, *({"ID": id_, "name": id_} for id_ in voters)]
+    status = {"header": {"member_id": "31"}, "leader": leader}
+    responses = {
+        f"{MAINTENANCE_API_PATH}/status": (200, json.dumps(status)) if leader else (0, "Connection refused"),
+        f"{MEMBER_API_PATH}/list": (200, json.dumps({"members": members})),
+        f"{MAINTENANCE_API_PATH}/transfer-leadership": (500, "timed out"),  # must not prevent a reboot
+    }
+    calls = Mock(request=AsyncMock(side_effect=lambda _method, path, *_: responses[path]))
+    monkeypatch.setattr("fairlead_agent.components.etcd_members.HttpCalls", lambda *_: calls)
+    await EtcdMembershipClient("client.crt", "ca.crt").transfer_leadership()
+    bodies = [json.loads(call.args[2]) for call in calls.request.call_args_list]
+    assert [body["targetID"] for body in bodies if "targetID" in body] == targets
 
 
 def test_member_report_is_independent_of_order() -> None:

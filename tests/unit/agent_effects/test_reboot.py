@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
@@ -66,6 +66,17 @@ async def test_operation_completes_only_in_a_later_boot(server: FakeServer) -> N
     assert server.commands == [SYSTEMCTL] * 2
     with pytest.raises(Shutdown):
         await server.start_agent().reboot_once("second")
+
+
+async def test_node_prepares_only_before_its_reboot(server: FakeServer) -> None:
+    async def prepare() -> None:
+        server.commands.append(("prepare",))
+
+    with pytest.raises(Shutdown):
+        await replace(server.start_agent(), prepare=prepare).reboot_once("first")
+    server.boot_id = "boot-2"
+    await replace(server.start_agent(), prepare=prepare).reboot_once("first")
+    assert server.commands == [("prepare",), SYSTEMCTL]
 
 
 @pytest.mark.parametrize(("outcome", "message"), [(None, "still running 600 s"), (HostFailure("denied"), "denied")])
