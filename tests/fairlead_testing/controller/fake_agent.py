@@ -293,7 +293,9 @@ class FakeAgent:
             now = round((time.time() + self.ahead) * 1000)
             inspection, addresses = self.inspection or Inspection(self.facts), instruction.inspect_host.addresses
             holders = tuple(holder for holder in inspection.holders if holder.address in addresses)
-            message = to_message(replace(inspection, holders=holders), inspection_pb2.Inspection)
+            tested = {(packet.source, packet.port) for packet in instruction.inspect_host.packets}
+            stopped = tuple(item for item in inspection.stopped if (item.packet.source, item.packet.port) in tested)
+            message = to_message(replace(inspection, holders=holders, stopped=stopped), inspection_pb2.Inspection)
             report = inspection_pb2.InspectionReport(received_ms=now, sent_ms=now, inspection=message)
             result.inspection.CopyFrom(report)
         return session_pb2.SessionRequest(instruction_result=result)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import AsyncExitStack
 from typing import Any
 
 import grpc
@@ -13,6 +14,7 @@ from fairlead_testing.controller.api_server import open_user_channel, run_api_se
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.grpc_status import from_rpc_error
+from fairlead_wire.protocol.inspection import Inspection, Packet, Stopped
 
 
 async def expect_error(call: Any) -> FairleadError:
@@ -41,3 +43,28 @@ async def test_replacement_is_previewed_and_validated_before_any_change() -> Non
             await anna.apply_and_wait(f"{SPEC}  controlPlane: {{nodes: [lab-1]}}\n")
             assert "spec.controlPlane.nodes" in (await expect_error(preview_replacement("lab-1"))).next_step
         assert server.events("replacement-accepted") == []
+
+
+@pytest.mark.parametrize(
+    ("blocking", "source", "port"), [("lab-1", "lab-2", 2380), ("lab-2", "lab-1", 2380), ("lab-2", "lab-3", 6443)]
+)
+async def test_promotion_reports_a_firewall_that_blocks_the_new_role(blocking: str, source: str, port: int) -> None:
+    async with run_api_server() as server, open_user_channel(server) as channel, AsyncExitStack() as stack:
+        anna = AdminClient(channel)
+        agents = {
+            name: await stack.enter_async_context(run_responsive_agent(server, name, wanted_cluster="lab"))
+            for name in ("lab-1", "lab-2", "lab-3")
+        }
+        spec = f"{SPEC}  workers: {{match: {{}}}}\n"
+        await anna.apply_and_wait(spec)
+        blocked = Stopped(Packet(agents[source].facts.address, "tcp", port), "ufw", "INPUT")
+        agents[blocking].inspection = Inspection(agents[blocking].facts, stopped=(blocked,))
+        await anna.apply_and_wait(f"{spec}  components: {{kube-scheduler: {{args: {{v: '2'}}}}}}\n")
+
+        for selection in ("{count: 3}", "{nodes: [lab-2]}"):
+            error = await expect_error(anna.apply_and_wait(f"{spec}  controlPlane: {selection}\n"))
+            assert (error.reason, [problem.where for problem in error.problems]) == ("CHECKS_FAILED", [blocking])
+
+        request = nodes_pb2.ReplaceNodeRequest(name="nodes/lab-1", successor="nodes/lab-2", validate_only=True)
+        warnings = (await anna.nodes.ReplaceNode(request)).impact.warnings
+        assert [blocking in warning for warning in warnings if "ufw prepend allow" in warning] == [True]

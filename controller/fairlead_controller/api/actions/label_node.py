@@ -89,9 +89,13 @@ class NodeLabeler:
         return await self._deps.store.read(lambda repositories: _plan_change(repositories, name, request, connected))
 
     async def run_preflight(self, relabeling: Relabeling) -> tuple[Finding, ...]:
-        """Run the preflight checks on the nodes that would join a cluster or change their runtime."""
+        """Run the preflight checks on the nodes that would join a cluster, or change their role or runtime."""
         findings: list[Finding] = []
         for change in relabeling.changes:
+            if [item.role for item in (change.old, change.new) if item] == [NodeRole.WORKER, NodeRole.CONTROL_PLANE]:
+                findings += await preflight.check_control_plane_firewalls(
+                    self._deps, change.cluster, change.fleet, [change.node.id]
+                )
             if change.new is None or (change.old is not None and not _changes_runtime(change)):
                 continue
             cluster = change.cluster

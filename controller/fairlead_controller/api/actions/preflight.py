@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
@@ -24,6 +24,7 @@ from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.model.pools import find_pool_name, get_pool_runtime
 from fairlead_controller.model.preflight import Finding, InspectionResult
 from fairlead_controller.offload import run_planner, run_sized
+from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import get_load_balancer_ranges
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.addons.registry import ADDONS
@@ -70,6 +71,7 @@ class PreflightTarget:
     - `kubelet_sees_image`: whether its kubelet is of the first edition and uses its image's file system.
     - `peers`: all servers of the cluster, including this node.
     - `addresses`: the IP addresses that the node probes for conflicts on its network.
+    - `only_ports`: the ports that the `firewall` check tests. Default: all that the node requires.
     """
 
     node: Node
@@ -79,6 +81,7 @@ class PreflightTarget:
     kubelet_sees_image: bool = False
     peers: PeerIndex = field(default_factory=PeerIndex)
     addresses: tuple[str, ...] = ()
+    only_ports: tuple[int, ...] = ()
 
     @property
     def is_control_plane(self) -> bool:
@@ -133,19 +136,53 @@ async def run_plan_preflight(deps: ApiDependencies, plan: Plan) -> tuple[Finding
     """Run the preflight checks that a plan needs and return the findings, errors first.
 
     Joining nodes get all checks. Existing members are checked only for data that would be lost with the kubelet's
-    container, and for the requirements of new images, add-ons and addresses.
+    container, and for the requirements of new images, add-ons, addresses and control plane nodes.
     """
     targets = await run_planner(plan.state, _list_targets, plan, deps.sessions.get_connected_ids())
     results = await run_preflight(deps, targets, plan.state.fleet) if targets else ()
     host_findings = [
         finding for item in results for finding in select_findings(item.findings, _choose_checks(plan, item.target))
     ]
+    cluster, fleet = plan.state.cluster, plan.state.fleet
+    if plan.previous and (new_ids := await run_planner(plan.state, _list_new_control_plane_ids, cluster, fleet)):
+        reported = {(finding.node, finding.check) for finding in host_findings}
+        blocked = await check_control_plane_firewalls(deps, cluster, fleet, new_ids)
+        host_findings += (finding for finding in blocked if (finding.node, finding.check) not in reported)
     converting = await run_planner(plan.state, preview_conversion, plan.state)
     image_findings = check_planned_images(converting or plan.state, deps.images.inventory)
     bundle_findings: list[Finding] = []
     if not plan.is_undo:
         bundle_findings = await check_added_images(deps, plan) or [*check_bundle(plan.previous, plan.state.cluster)]
     return await run_planner(plan.state, sort_errors_first, chain(bundle_findings, image_findings, host_findings))
+
+
+async def check_control_plane_firewalls(
+    deps: ApiDependencies, cluster: Cluster, fleet: Fleet, new_ids: Collection[str]
+) -> list[Finding]:
+    """Return the firewalls that would block etcd or the API once the nodes in `new_ids` run the control plane.
+
+    A server's rules cover only the roles that the nodes had when they joined. A departing member counts, because it
+    leaves only after its successor votes. Disconnected nodes do not count.
+    """
+    roles = {claim.node_id: claim.role for claim in fleet.claims if claim.cluster == cluster.name}
+    roles |= dict.fromkeys(new_ids, NodeRole.CONTROL_PLANE)
+    connected = deps.sessions.get_connected_ids()
+    members = tuple((node, roles[node.id]) for node in fleet.nodes if node.id in roles and node.id in connected)
+    peers = PeerIndex.from_members(members)
+    tested_ports = (ports.ETCD_CLIENT, ports.ETCD_PEER, ports.APISERVER)
+    targets = [
+        PreflightTarget(node, role, cluster, claimed=True, peers=peers, only_ports=tested_ports)
+        for node, role in members
+        if role is NodeRole.CONTROL_PLANE
+    ]
+    results = await run_preflight(deps, targets, fleet)
+    return [finding for result in results for finding in select_findings(result.findings, ("firewall",))]
+
+
+def _list_new_control_plane_ids(cluster: Cluster, fleet: Fleet) -> set[str]:
+    roles = nodes.select_roles(cluster, fleet)
+    planned = {node_id for node_id, role in roles.items() if role is NodeRole.CONTROL_PLANE}
+    return planned - {claim.node_id for claim in fleet.claims if claim.role is NodeRole.CONTROL_PLANE}
 
 
 def _list_targets(plan: Plan, connected: frozenset[str]) -> list[PreflightTarget]:
@@ -251,6 +288,8 @@ async def _check_target(
     addons = get_enabled_addons(target.cluster) if target.cluster else frozenset(DEFAULT_ADDONS)
     virtual_ip = target.cluster.spec.spec.control_plane.address if target.cluster else None
     packets = list_required_packets(target.network, target.role, neighbors, addons, virtual_ip is not None)
+    if target.only_ports:
+        packets = tuple(packet for packet in packets if packet.port in target.only_ports)
     ipv6_address = node.facts.ipv6_address if target.network.is_dual_stack else ""
     request = InspectHost(
         tuple(packet for packet in packets if ipv6_address or packet.version == 4),  # older agents fail on IPv6

@@ -17,6 +17,7 @@ from fairlead_controller.api.actions.forget_node import (
     read_membership,
     warn_if_possibly_running,
 )
+from fairlead_controller.api.actions.preflight import check_control_plane_firewalls
 from fairlead_controller.api.actions.replacement_choice import choose_successor
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster
@@ -98,6 +99,20 @@ class NodeReplacer:
         for operation_id in superseded:
             self._deps.feed.publish(f"operation/{operation_id}")
         return result
+
+    async def warn_about_firewalls(self, result: NodeReplacement) -> list[str]:
+        """Return the firewalls that keep the successor of a control plane node out of etcd, with their fixes.
+
+        They are not errors, because the check can be wrong, and must never prevent the replacement of a lost node.
+        """
+        cluster = result.membership.cluster
+        if cluster is None or result.membership.role is not NodeRole.CONTROL_PLANE:
+            return []
+        fleet = await self._deps.store.read(
+            lambda repositories: Fleet(repositories.nodes.all(), repositories.claims.all())
+        )
+        findings = await check_control_plane_firewalls(self._deps, cluster, fleet, [result.successor.id])
+        return [f"The replacement will wait for {item.node}. {item.reason} {item.cure}" for item in findings]
 
     async def _check_quorum(self, name: str) -> None:
         """Raise `Refused` for a control plane node of a cluster without quorum, because etcd cannot change members."""

@@ -281,7 +281,9 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
             await self._wait_if_unresponsive(name, context)
             replacement = await self._replacer.preview(name, request)
         impact = await self._inspect_impact(replacement.membership.node, context, is_replaced=True)
-        if not request.validate_only:
+        if request.validate_only:
+            impact.warnings.extend(await self._replacer.warn_about_firewalls(replacement))
+        else:
             request.id = replacement.membership.node.id
             replacement = await self._replacer.replace(name, request)
         operation = await load_operation_message(self._deps, replacement.operation) if replacement.operation else None

@@ -8,6 +8,7 @@ from itertools import islice
 
 from fairlead_controller.model.cluster_spec import Cidr, Network
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import PRIVATE_NETWORKS, is_subnet
 from fairlead_controller.plan.component_ports import UDP, Clients
 from fairlead_controller.plan.desired.node_ports import list_node_ports
@@ -67,16 +68,21 @@ def check_firewall(context: PreflightContext) -> Iterator[PreflightIssue]:
     for blocked_packet in context.inspection.stopped:
         groups.setdefault((blocked_packet.author, blocked_packet.packet.version), []).append(blocked_packet)
     for (firewall_name, version), blocked in groups.items():
-        only_vrrp = all(blocked_packet.packet.protocol == VRRP for blocked_packet in blocked)
-        consequence = (
-            "several nodes would claim the virtual IP at the same time" if only_vrrp else "pod networking would fail"
-        )
+        consequence = _describe_consequence([blocked_packet.packet for blocked_packet in blocked])
         commands = _COMMAND_BUILDERS.get(firewall_name, _build_nftables_commands)(context, blocked)
         yield build_error(
             f"The firewall ({firewall_name}) blocks {'IPv6 ' if version == 6 else ''}traffic "
             f"{' and '.join(_describe_blocked_traffic(context, blocked))}, so {consequence}.",
             f"Run `{' && '.join(commands)}`{_PERSISTENCE_HINTS.get(firewall_name, '')}.",
         )
+
+
+def _describe_consequence(packets: Collection[Packet]) -> str:
+    if all(packet.protocol == VRRP for packet in packets):
+        return "several nodes would claim the virtual IP at the same time"
+    if any(packet.port == ports.ETCD_PEER for packet in packets):
+        return "the etcd members could not reach each other"
+    return "pod networking would fail"
 
 
 def _describe_blocked_traffic(context: PreflightContext, blocked: list[Stopped]) -> Iterator[str]:
