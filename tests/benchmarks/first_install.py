@@ -31,7 +31,6 @@ def measure_install() -> list[Measurement]:
     with tempfile.TemporaryDirectory() as scratch, open_fresh_clone(LAB, Path(scratch)) as (cluster, program):
         command = f"{program} {cluster.node} {INSTALL_OPTIONS}"
         start = time.perf_counter()
-        cluster.adapt_spec_to_full_disk(command)
         cluster.user.run(command)
         cluster.run_sample_pod()
         minutes = (time.perf_counter() - start) / 60

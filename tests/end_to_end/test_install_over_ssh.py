@@ -83,9 +83,7 @@ def test_unsuitable_servers_are_named_before_anything_changes(user):
     ],
     ids=["images", "controller", "registry", "agents", "cluster"],
 )
-def test_install_is_killed_in_a_step(user, cluster, step, evidence):
-    if step == "Cluster":
-        cluster.adapt_spec_to_full_disk(INSTALL)
+def test_install_is_killed_in_a_step(user, step, evidence):
     code = user.interrupt(INSTALL, f"… {step}", when=lambda: run_on_server(FIRST, f"{evidence} || true"))
     assert code == -signal.SIGKILL
 

@@ -85,7 +85,6 @@ def reboot_in_current_phase():
 
 def test_release_installs_a_cluster(cluster):
     command = f"released/bin/fairlead install {FIRST} {SECOND} --bundle released.tar {INSTALL_OPTIONS}"
-    cluster.adapt_spec_to_full_disk(command)
     cluster.user.run(command)
     cluster.run_sample_pod()
     assert list_containers(FIRST, "controller", "Image") == [f"fairlead/controller:{RELEASE}"]

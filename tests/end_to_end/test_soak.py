@@ -54,8 +54,11 @@ def test_step(soak: Soak, summary: Summary, step: Step, request: pytest.FixtureR
         print(soak.installed.describe())
         request.session.shouldfail = f"the cluster is in an unknown state after the step {step.name}"
         raise
-    if failures := list_failures(problems, step.known_faults):
+    failures = list_failures(problems, step.known_faults)
+    record.outcome = "failed" if failures else "xfailed" if problems else "passed"
+    write_failed_requests(summary.records, REPORTS / "soak-failed-requests.jsonl")
+    print(*format_table([record]), *failures, sep="\n", flush=True)
+    if failures:
         pytest.fail("\n".join(failures), pytrace=False)
-    record.outcome = "xfailed" if problems else "passed"
     if problems:
         pytest.xfail(" ".join(fault.reason for fault in step.known_faults.values()))

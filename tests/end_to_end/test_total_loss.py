@@ -41,7 +41,6 @@ def install_with_app(cluster):
     """Install the cluster, start the app with its volume on the worker, and return the result of `install`."""
     command = f"fairlead install {LOST_FIRST} {LOST_SECOND} --bundle fairlead.tar {INSTALL_OPTIONS}"
     cluster.follow_firewall_advice(command)
-    cluster.adapt_spec_to_full_disk(command)
     result = cluster.user.json(command)
     cluster.user.run(f"kubectl cordon {LOST_FIRST}")
     cluster.start_app()

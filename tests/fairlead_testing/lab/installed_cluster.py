@@ -1,24 +1,20 @@
 """The default installation: `fairlead install` with its generated spec, on servers with systemd and an enabled ufw."""
 
 import shlex
-import shutil
 import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
 from fairlead_cli.bringup.processes import try_command
-from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.install_servers import parse_firewall_advice
 from fairlead_testing.lab.cluster import COMPONENTS, LabCluster
 from fairlead_testing.lab.systemd_servers import enable_ufw
-from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS, eventually, wait_for_value
+from fairlead_testing.lab.workloads import eventually, wait_for_value
 from fairlead_testing.lab.workstation import Workstation, open_workstation, provide_wheel_and_bundle
 
 # `etcd-disk` measures this machine's disk, which all servers share.
 INSTALL_OPTIONS = "--skip-check etcd-disk --sudo-password-file password -y"
-KUBELET_MIN_FREE_FRACTION = 0.15
-MAX_INSTALLATION_BYTES = 12 * 2**30
 GREETING = "hello"
 APP = """
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: web}, spec: {accessModes: [ReadWriteOnce],
@@ -64,7 +60,6 @@ class InstalledCluster(LabCluster):
         command = f"{program} {' '.join(self.nodes)} {INSTALL_OPTIONS}"
         enable_ufw(*self.nodes)
         self.follow_firewall_advice(command)
-        self.adapt_spec_to_full_disk(command)
         self.user.run(command)
 
     def follow_firewall_advice(self, command):
@@ -75,15 +70,6 @@ class InstalledCluster(LabCluster):
         for server, commands in advice.items():
             remote = shlex.join(("sudo", "-S", "sh", "-ec", "\n".join(commands)))
             self.user.run(f"ssh {server} {shlex.quote(remote)} <password")
-
-    def adapt_spec_to_full_disk(self, command):
-        """Lower the eviction thresholds in the generated spec, only if this machine's disk is too full."""
-        disk = shutil.disk_usage(docker.run("info", "--format", "{{.DockerRootDir}}"))
-        if disk.free - MAX_INSTALLATION_BYTES > disk.total * KUBELET_MIN_FREE_FRACTION:
-            return
-        spec = self.spec_file
-        self.user.interrupt(command, "… Cluster", when=spec.exists)
-        spec.write_text(spec.read_text() + LOW_EVICTION_THRESHOLDS)
 
     def start_app(self):
         """Create a Deployment, a volume, a Service and an Ingress, all named `web`. It is safe to repeat."""

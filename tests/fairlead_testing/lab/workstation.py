@@ -20,6 +20,7 @@ from fairlead_cli.lab import down, product_cli, ssh_servers
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import POD, ROOT
+from fairlead_testing.lab.server_disks import create_disk, remove_disk
 from fairlead_testing.lab.systemd_servers import create_servers, run_on_server
 
 PASSWORD = "it's a $ecret \\n"
@@ -142,6 +143,8 @@ def grant_ssh_access(home, lab, has_jump_host=True):
 
 
 def _prepare(home, lab, provide_fairlead, has_jump_host):
+    for node in lab.nodes:
+        create_disk(lab, node)
     create_servers(lab)
     provide_fairlead(home)
     grant_ssh_access(home, lab, has_jump_host)
@@ -178,6 +181,8 @@ def _get_user_name(lab):
 
 def _remove(lab):
     down.remove_lab(lab)
+    for node in lab.nodes:
+        remove_disk(node)
     subprocess.run(
         ["userdel", "--force", "--remove", _get_user_name(lab)], capture_output=True, timeout=120, check=False
     )

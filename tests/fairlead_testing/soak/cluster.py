@@ -22,6 +22,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan.desired.rendering import deep_merge
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.lab.installed_cluster import InstalledCluster
+from fairlead_testing.lab.server_disks import create_disk, remove_disk
 from fairlead_testing.lab.systemd_servers import create_servers, get_server_address, run_on_server
 from fairlead_testing.lab.workstation import Workstation, grant_ssh_access
 from fairlead_testing.soak import application
@@ -152,6 +153,8 @@ class Soak:
         """Replace a server with an empty one that has the same name and address."""
         docker.run("rm", "--force", "--volumes", node)
         docker.run("volume", "rm", "--force", *LAB.get_volumes(node))
+        remove_disk(node)
+        create_disk(LAB, node)
         create_servers(LAB)
         grant_ssh_access(self.user.home, LAB, has_jump_host=False)
 
