@@ -34,6 +34,7 @@ RELEASE_GATE = ("fast", "merge", "privileged", "e2e", "release")
 FAIRLEAD = str(Path(sys.executable).with_name("fairlead"))
 HEARTBEAT_VARIABLE = "FAIRLEAD_TEST_HEARTBEAT"
 HEARTBEAT_FILE = os.environ.get(HEARTBEAT_VARIABLE)
+VARYING_VARIABLES = ("PYTEST_ADDOPTS", "FAIRLEAD_SEED", "FAIRLEAD_SCHEDULES", "FAIRLEAD_TEST_DATABASE")
 NO_TESTS_SELECTED = 5  # an exit code of pytest
 TEARDOWN_SECONDS = 120
 LAB_DOWN_SECONDS = 900
@@ -214,7 +215,7 @@ def run_until_stalled(command: Sequence[str], env: dict[str, str], seconds: floa
 def run_part(part: Part, extra_args: Sequence[str] = ()) -> tuple[int | None, str]:
     """Run a part on fresh labs. Return pytest's exit code, or None if pytest did not finish, and a summary line.
 
-    The result is recorded, unless arguments for pytest may have changed the selection.
+    The result is recorded, unless arguments for pytest or variables may have changed what the part tests.
     """
     factor = float(os.environ.get("FAIRLEAD_BUDGET_FACTOR") or 1)
     budget_minutes, stall_minutes = part.budget_minutes * factor, part.stall_minutes * factor
@@ -224,6 +225,17 @@ def run_part(part: Part, extra_args: Sequence[str] = ()) -> tuple[int | None, st
     remove_labs(part)
     commit = describe_checkout(ROOT)
     started = time.monotonic()
+    is_recorded = not extra_args and not any(map(os.environ.get, VARYING_VARIABLES))
+
+    def record(outcome: str) -> float:
+        minutes = (time.monotonic() - started) / 60
+        if is_recorded:
+            tested = commit if commit == describe_checkout(ROOT) else ""
+            finished = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+            record_result(RESULTS, part.name, Result(tested, outcome, round(minutes, 1), finished))
+        return minutes
+
+    record("aborted")
     try:
         exit_code = run_until_stalled(
             build_pytest_command(part, extra_args), {**part.env, **os.environ}, stall_minutes * 60
@@ -231,12 +243,8 @@ def run_part(part: Part, extra_args: Sequence[str] = ()) -> tuple[int | None, st
     finally:
         if not os.environ.get("FAIRLEAD_KEEP_LABS"):
             remove_labs(part)
-    minutes = (time.monotonic() - started) / 60
     outcome = {0: PASSED, NO_TESTS_SELECTED: "selected no tests", None: "stalled"}.get(exit_code, "failed")
-    if not extra_args and not os.environ.get("PYTEST_ADDOPTS"):
-        tested = commit if commit == describe_checkout(ROOT) else ""
-        finished = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        record_result(RESULTS, part.name, Result(tested, outcome, round(minutes, 1), finished))
+    minutes = record(outcome)
     if exit_code is None:
         return None, f"Suite {part.name} failed: no test progressed for {stall_minutes:g} minutes"
     warning = ", over budget" if minutes > budget_minutes else ""
@@ -256,6 +264,9 @@ def check_release(parts: Sequence[Part]) -> bool:
     commit = describe_checkout(ROOT)
     if not is_reproducible(commit):
         print("A release check needs a Git checkout without changes. Commit or stash them first.", file=sys.stderr)
+        return False
+    if variables := [name for name in VARYING_VARIABLES if os.environ.get(name)]:
+        print(f"A release check records only default runs. Unset {', '.join(variables)} first.", file=sys.stderr)
         return False
 
     def has_passed(part: Part) -> bool:

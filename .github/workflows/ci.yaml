@@ -115,4 +115,4 @@ jobs:
     needs: test
     uses: ./.github/workflows/suites.yaml
     with:
-      suites: '["merge", "privileged", "external", "e2e"]'
+      suites: '["merge", "privileged", "e2e"]'

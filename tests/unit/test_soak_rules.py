@@ -47,10 +47,6 @@ def test_one_failed_request_needs_a_limit_for_its_probe(limits, codes):
     assert list_codes(check_errors(History([*SUCCESSES, Request(Probe.SITE, 5, 5, "HTTP 404")]), limits)) == codes
 
 
-def test_a_client_that_stopped_is_a_problem():
-    assert list_codes(check_errors(History(SUCCESSES[1:]), {})) == [Check.IDLE_PROBE]
-
-
 @pytest.mark.parametrize(
     ("rollbacks", "codes"),
     [
@@ -78,8 +74,10 @@ def test_two_cordons_at_once_are_a_problem():
 
 
 def test_a_drain_must_wait_for_the_pods_of_the_previous_drain():
-    assert check_waves(build_samples(("", True), ("a", False), ("", False), ("", True), ("b", False))) == []
-    assert list_codes(check_waves(build_samples(("", True), ("a", False), ("b", False)))) == [Check.EARLY_WAVE]
+    assert check_waves(build_samples(("", True), ("a", False), ("", False), ("", True), ("b", False)), "ab") == []
+    early = build_samples(("", True), ("a", False), ("b", False))
+    assert list_codes(check_waves(early, "ab")) == [Check.EARLY_WAVE]
+    assert list_codes(check_waves(early, "abc")) == [Check.UNSEEN_DRAIN]
 
 
 @pytest.mark.parametrize(

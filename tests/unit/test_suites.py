@@ -158,7 +158,8 @@ def checkout(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     script = 'printf "$0" >> ran; test ! -e "$0.fails"'
     monkeypatch.setattr(suites, "build_pytest_command", lambda part, _: ["sh", "-c", script, part.name])
     monkeypatch.setattr(suites, "ROOT", tmp_path)
-    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+    for name in suites.VARYING_VARIABLES:
+        monkeypatch.delenv(name, raising=False)
     (tmp_path / ".gitignore").write_text("ran\n*.fails\nresults.json\n")
     subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True, timeout=60)
     commit_all(tmp_path)
@@ -188,6 +189,16 @@ def test_the_release_check_resumes_only_on_the_same_commit(checkout: Path) -> No
     commit_all(checkout)
     assert suites.check_release(parts)
     assert (checkout / "ran").read_text() == "abcbabc"
+
+
+def test_a_pass_with_another_seed_does_not_hide_a_failure(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    part = Part("a", "", 1, [])
+    (checkout / "a.fails").touch()
+    suites.run_part(part)
+    (checkout / "a.fails").unlink()
+    monkeypatch.setenv("FAIRLEAD_SEED", "2")
+    suites.run_part(part)
+    assert suites.load_results(suites.RESULTS)["a"].outcome == "failed"
 
 
 def test_a_partial_run_or_one_with_uncommitted_changes_does_not_count_for_a_release(checkout: Path) -> None:

@@ -40,6 +40,7 @@ user root;
 events {{}}
 http {{
   access_log off;
+  add_header X-Pod $hostname;
   client_body_temp_path /data/incoming;
   include /tmp/resolver.conf;
   server {{

@@ -7,9 +7,11 @@ from base64 import b64decode
 from fairlead_controller.plan import catalog
 from fairlead_testing.lab.etcd_members import list_voters
 from fairlead_testing.soak.application import READ_RECORDS, STORE_POD, format_page
-from fairlead_testing.soak.cluster import CLUSTER, WAIT_SECONDS, Soak
+from fairlead_testing.soak.cluster import CLUSTER, Soak
 from fairlead_testing.soak.workload import WRITES_NAMESPACE, is_ready
 
+POD_START_SECONDS = 60
+"""Enough to pull the image on a node that is really ready."""
 PASSWORD = "only in the soak test"
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "password"}, "stringData": {"value": PASSWORD}}
 
@@ -35,7 +37,7 @@ def assert_cluster_is_settled(soak: Soak) -> None:
 def assert_cluster_works(soak: Soak) -> None:
     """Check that the sample pod starts and resolves a Service, that a Secret is readable, and the site's version."""
     soak.kubectl("apply -f nginx-test-pod.yaml")
-    soak.kubectl(f"wait pod/nginx-test --for=condition=Ready --timeout={WAIT_SECONDS}s")
+    soak.kubectl(f"wait pod/nginx-test --for=condition=Ready --timeout={POD_START_SECONDS}s")
     soak.kubectl("exec nginx-test -- getent hosts kubernetes")
     soak.kubectl("delete pod/nginx-test")
     secret = soak.workload.request_api("GET", "/api/v1/namespaces/default/secrets/password")

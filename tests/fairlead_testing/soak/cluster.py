@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import pickle
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
@@ -17,6 +18,7 @@ import yaml
 from fairlead import Client, FairleadError
 from fairlead.api.v1.clusters_pb2 import CLUSTER_STATE_READY
 from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.lab.egress_guard import count_leaked_packets
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan.desired.rendering import deep_merge
@@ -37,6 +39,8 @@ SSH_OPTIONS = "--sudo-password-file password -y"
 APPLY = "fairlead apply -f cluster.yaml -y --skip-check etcd-disk"
 WORKLOAD_KUBECONFIG = "workload.kubeconfig"
 WAIT_SECONDS = 600
+CLUSTER_CIDRS = ("10.96.0.0/12", "10.244.0.0/16")
+"""The default Service and pod CIDRs, which no route of a lab server overlaps."""
 _LIST_COMPONENTS = "docker inspect $(docker ps -q --filter label=fairlead.component)"
 
 
@@ -67,6 +71,7 @@ class Soak:
         self.user = user
         self.installed = InstalledCluster(replace(LAB, servers=3), user)
         self.random = Random(0)
+        self._leaks: Counter[tuple[str, str]] = Counter()
         self._model_file = LAB.directory / "model.pickle"
         self.is_prepared = self._model_file.exists()
         self.model: Model = pickle.loads(self._model_file.read_bytes()) if self.is_prepared else Model()
@@ -176,6 +181,11 @@ class Soak:
         """Return the node of each ready pod of the site or the store."""
         pods = self.workload.request_api("GET", f"/api/v1/namespaces/default/pods?labelSelector=app={app}")["items"]
         return {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods if is_ready(pod)}
+
+    def count_new_leaks(self) -> Counter[tuple[str, str]]:
+        """Return the packets for Services and pods that have left a server since the previous call."""
+        before, self._leaks = self._leaks, count_leaked_packets(LAB, CLUSTER_CIDRS)
+        return self._leaks - before
 
     def find_volume_node(self) -> str:
         return self.user.json(f"fairlead volume ls {application.CLAIM}")["volumes"][0]["node"]

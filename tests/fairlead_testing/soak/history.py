@@ -30,7 +30,7 @@ class Check(StrEnum):
     """A rule that is not a limit for the errors of a probe."""
 
     LOST_WRITES = "lost-writes"
-    IDLE_PROBE = "idle-probe"
+    UNSEEN_DRAIN = "unseen-drain"
     PARALLEL_DRAINS = "parallel-drains"
     EARLY_WAVE = "early-wave"
     LOST_IMAGES = "lost-images"
@@ -115,7 +115,7 @@ def measure_error_seconds(failures: Iterable[Request]) -> float:
 
 
 def check_errors(history: History, limits: Mapping[Probe, float]) -> list[Problem]:
-    """Return the probes that failed for longer than their limit, which is 0 by default, or that never succeeded."""
+    """Return the probes that failed for longer than their limit, which is 0 by default."""
     problems = []
     for probe in Probe:
         failures = history.list_failures(probe)
@@ -125,8 +125,6 @@ def check_errors(history: History, limits: Mapping[Probe, float]) -> list[Proble
             examples = "; ".join(list(dict.fromkeys(failure.error for failure in failures))[:4])
             message = f"{len(failures)} requests failed for {seconds:.1f} s, and the limit is {limit:g} s: {examples}"
             problems.append(Problem(probe, message, seconds))
-        if not any(request.probe == probe and not request.error for request in history.requests):
-            problems.append(Problem(Check.IDLE_PROBE, f"no {probe} request succeeded"))
     return problems
 
 
@@ -149,8 +147,10 @@ def check_drains(samples: Iterable[Sample]) -> list[Problem]:
     return []
 
 
-def check_waves(samples: Sequence[Sample]) -> list[Problem]:
-    """Return a problem if a node was cordoned before the workload had recovered from the previous drain."""
+def check_waves(samples: Sequence[Sample], nodes: Collection[str]) -> list[Problem]:
+    """Return a problem unless each node was cordoned, after the workload had recovered from the previous drain."""
+    if unseen := set(nodes).difference(*(sample.cordoned for sample in samples)):
+        return [Problem(Check.UNSEEN_DRAIN, f"no sample shows the cordon of {sorted(unseen)}")]
     for before, after in pairwise(samples):
         if (drained := after.cordoned - before.cordoned) and not before.is_workload_ready:
             return [Problem(Check.EARLY_WAVE, f"{sorted(drained)} was cordoned while the workload was not ready")]

@@ -32,6 +32,9 @@ def run_soak_lab() -> Iterator[Soak]:
                 soak.save_model()
             soak.workload = Workload(soak.list_addresses(), soak.issue_workload_kubeconfig())
             with soak.workload.run():
+                soak.wait_for_workload()
+                soak.model.acknowledged += soak.workload.finish_history().list_acknowledged()
+                soak.count_new_leaks()
                 yield soak
 
 

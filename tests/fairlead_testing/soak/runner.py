@@ -9,9 +9,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from random import Random
 
-from fairlead_cli.lab.egress_guard import count_leaked_packets
 from fairlead_testing.soak import checks
-from fairlead_testing.soak.cluster import LAB, Soak
+from fairlead_testing.soak.cluster import Soak
 from fairlead_testing.soak.history import (
     Check,
     History,
@@ -25,9 +24,6 @@ from fairlead_testing.soak.history import (
 )
 from fairlead_testing.soak.step import Step
 
-CLUSTER_CIDRS = ("10.96.0.0/12", "10.244.0.0/16")
-"""The default Service and pod CIDRs, which no route of a lab server overlaps."""
-
 
 @dataclass
 class StepRecord:
@@ -40,12 +36,12 @@ class StepRecord:
 
 
 def run_step(soak: Soak, record: StepRecord, seed: int) -> list[Problem]:
-    """Run a step, and return the problems in its history. Raises AssertionError if the cluster is not as expected."""
+    """Run a step, and return the problems since the previous step.
+
+    Raises AssertionError if the cluster is not as expected.
+    """
     step = record.step
     soak.random = Random(f"{seed} {step.name}")
-    soak.wait_for_workload()
-    soak.model.acknowledged += soak.workload.finish_history().list_acknowledged()
-    leaked_before = count_leaked_packets(LAB, CLUSTER_CIDRS)
     started = time.monotonic()
     try:
         step.run(soak)
@@ -62,7 +58,7 @@ def run_step(soak: Soak, record: StepRecord, seed: int) -> list[Problem]:
     lost_writes = check_writes(soak.model.acknowledged, stored, history.rollbacks)
     soak.model.acknowledged = [write for write in soak.model.acknowledged if write.key in stored]
     soak.save_model()
-    if leaked := count_leaked_packets(LAB, CLUSTER_CIDRS) - leaked_before:
+    if leaked := soak.count_new_leaks():
         history.problems.append(Problem(Check.LEAKED_PACKETS, f"these packets left their server: {dict(leaked)}"))
     return [*lost_writes, *check_errors(history, step.limits), *check_drains(history.samples), *history.problems]
 

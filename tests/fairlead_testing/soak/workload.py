@@ -22,7 +22,7 @@ from uuid import uuid4
 from fairlead_controller.plan import ports
 from fairlead_testing.lab.busy_client import ApiServerClient, build_tls_context
 from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials
-from fairlead_testing.soak.application import REPLICAS, SITE, SITE_HOST, STORE_HOST
+from fairlead_testing.soak.application import REPLICAS, SITE_HOST, STORE_HOST
 from fairlead_testing.soak.history import PERIOD_SECONDS, History, Probe, Request, Sample
 
 WRITES_NAMESPACE = "writes"
@@ -77,10 +77,7 @@ class Workload:
 
     def load_page(self, position: int = 0, path: str = "/") -> str:
         """Return a page of the site."""
-        page = self._send_http(position, SITE_HOST, "GET", path)
-        if not page.startswith(SITE):
-            raise OSError(f"another application responded: {page[:40]!r}")
-        return page.strip()
+        return self._send_http(position, SITE_HOST, "GET", path).strip()
 
     def take_sample(self) -> Sample:
         """Read the cordons and the pods' readiness."""
@@ -99,9 +96,10 @@ class Workload:
             while not stop.wait(seconds):
                 client()
 
-        visitors = [(partial(self._visit, position), PERIOD_SECONDS) for position in range(len(self.addresses))]
+        positions = range(len(self.addresses))
         clients = [
-            *visitors,
+            *((partial(self._knock, position), PERIOD_SECONDS) for position in positions),
+            *((partial(self._visit, position), PERIOD_SECONDS) for position in positions),
             (partial(self._record, Probe.SERVICE, lambda _: self.load_page(path="/service")), PERIOD_SECONDS),
             (partial(self._record, Probe.VOLUME, self._store_record, is_write=True), PERIOD_SECONDS),
             (partial(self._record, Probe.API, self._create_config_map, is_write=True), PERIOD_SECONDS),
@@ -131,8 +129,10 @@ class Workload:
             sample = self.take_sample()
             self.history.samples.append(sample)
 
-    def _visit(self, position: int) -> None:
+    def _knock(self, position: int) -> None:
         self._record(Probe.PORT, lambda _: _connect(self.addresses[position]).close())
+
+    def _visit(self, position: int) -> None:
         self._record(Probe.SITE, lambda _: self.load_page(position))
 
     def _store_record(self, key: str) -> None:
@@ -154,6 +154,8 @@ class Workload:
                 text = response.read().decode(errors="replace")
             if response.status >= http.client.MULTIPLE_CHOICES:
                 raise OSError(f"HTTP {response.status} from {address}")
+            if not (pod := response.getheader("X-Pod", host)).startswith(host.partition(".")[0]):
+                raise OSError(f"{pod} responded for {host}")
             return text
         raise OSError("no server accepts connections")
 

@@ -33,7 +33,8 @@ def watch_waves(soak: Soak) -> Iterator[None]:
     started = time.time()
     yield
     history = soak.workload.history
-    history.problems += check_waves([sample for sample in history.samples if sample.time > started])
+    samples = [sample for sample in history.samples if sample.time > started]
+    history.problems += check_waves(samples, soak.model.members)
     is_workload_ready = soak.workload.take_sample().is_workload_ready
     addons = soak.user.json(f"fairlead cluster show {CLUSTER}")["addons"]
     if not is_workload_ready or any(addon["state"] != "healthy" for addon in addons):

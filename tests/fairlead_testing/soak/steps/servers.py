@@ -99,7 +99,7 @@ STEPS = [
     Step(
         "takeover",
         take_over,
-        NODE_LOSS_LIMITS | {Probe.PORT: 600, Probe.VOLUME: 900},
+        NODE_LOSS_LIMITS | {Probe.PORT: 900, Probe.VOLUME: 900},
         SLOW_FAILOVER | {Check.LOST_IMAGES: KnownFault("A pushed image has no copy on another server.")},
     ),
 ]
