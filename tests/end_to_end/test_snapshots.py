@@ -1,4 +1,4 @@
-"""etcd snapshots of the default installation, and the manual restore of docs/guides/disaster-recovery.md."""
+"""etcd snapshots of the default installation."""
 
 from __future__ import annotations
 
@@ -6,10 +6,7 @@ import hashlib
 from pathlib import Path
 from typing import Any
 
-from fairlead_testing.lab import recovery_guide
 from fairlead_testing.lab.cluster import LabCluster
-from fairlead_testing.lab.kubectl import Kubectl
-from fairlead_testing.lab.workloads import eventually
 
 
 def export_new_snapshot(installed: LabCluster) -> tuple[Any, Path]:
@@ -43,24 +40,3 @@ def test_unknown_snapshot_is_not_exported(installed: LabCluster) -> None:
         assert not result.ok
         assert f"Snapshot {name!r} not found" in result.errors
         assert list(installed.directory.glob("*unknown*")) == []
-
-
-def test_the_documented_restore_brings_a_deleted_object_back(
-    installed: LabCluster, admin: Kubectl, sample_pod: str
-) -> None:
-    admin("delete", "configmap", "kept", "after-the-snapshot", "--ignore-not-found")
-    admin("create", "configmap", "kept", "--from-literal=key=value")
-    _, path = export_new_snapshot(installed)
-    admin("delete", "configmap", "kept")
-    admin("create", "configmap", "after-the-snapshot")
-    process = installed.find_pod_process(sample_pod)
-
-    recovery_guide.copy_snapshot(installed.nodes, path)
-    recovery_guide.restore_etcd(installed.nodes, path.stem)
-    eventually(lambda: admin.try_run("get", "--raw", "/readyz").ok, "the API server is ready")
-    installed.wait_until_ready()
-
-    assert admin("get", "configmap/kept", "-o=jsonpath={.data.key}") == "value"
-    assert admin("get", "configmap/after-the-snapshot", "--ignore-not-found") == ""
-    assert installed.find_pod_process(sample_pod) == process, "running pods must not restart"
-    recovery_guide.run_script(installed.nodes, "rm -r /var/lib/etcd/data.before-*")

@@ -12,10 +12,11 @@ from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials
 from fairlead_testing.lab.credentials import Credential, Endpoint
 from fairlead_testing.lab.systemd_servers import get_server_address, run_on_server
 from fairlead_testing.lab.workloads import eventually
-from fairlead_testing.soak.application import format_image
+from fairlead_testing.soak.application import SITE, format_image
 from fairlead_testing.soak.checks import PASSWORD, assert_cluster_is_settled
 from fairlead_testing.soak.cluster import CLUSTER, LAB, WORKLOAD_KUBECONFIG, Soak
 from fairlead_testing.soak.step import Step
+from fairlead_testing.soak.steps.maintenance import INGRESS_OUTAGE, INGRESS_RESTART_LIMITS
 from fairlead_wire.kubernetes.encryption import CONFIG_PATH, get_value_prefix, list_key_ids
 
 KUBELET_PORT = 10250
@@ -51,6 +52,8 @@ def rotate_cluster_cas(soak: Soak) -> None:
     for name, access in old.items():
         assert access.list_accepting() == access.endpoints, name
     soak.workload.load_credentials(soak.issue_workload_kubeconfig())
+    soak.kubectl(f"rollout restart deployment/{SITE}")  # The manual's step. It also gives kubectl the new CA.
+    soak.kubectl(f"rollout status deployment/{SITE}")
     soak.user.run(f"fairlead rollout confirm {CLUSTER} --yes")
     assert_cluster_is_settled(soak)
     for name, access in _collect_access(soak).items():
@@ -138,7 +141,7 @@ def _collect_access(soak: Soak) -> dict[str, Access]:
 
 
 STEPS = [
-    Step("rotate-cluster-cas", rotate_cluster_cas),
+    Step("rotate-cluster-cas", rotate_cluster_cas, INGRESS_RESTART_LIMITS, INGRESS_OUTAGE),
     Step("rotate-encryption-key", rotate_encryption_key),
     Step("reissue-certificates", reissue_node_certificates),
     Step("rotate-fleet-ca", rotate_fleet_ca),
