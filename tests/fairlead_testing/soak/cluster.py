@@ -28,7 +28,7 @@ from fairlead_testing.lab.server_disks import create_disk, remove_disk
 from fairlead_testing.lab.systemd_servers import create_servers, get_server_address, run_on_server
 from fairlead_testing.lab.workstation import Workstation, grant_ssh_access
 from fairlead_testing.soak import application
-from fairlead_testing.soak.history import Probe, Request, Rollback
+from fairlead_testing.soak.history import Check, Probe, Problem, Request, Rollback
 from fairlead_testing.soak.workload import Workload, is_ready
 
 T = TypeVar("T")
@@ -182,10 +182,11 @@ class Soak:
         pods = self.workload.request_api("GET", f"/api/v1/namespaces/default/pods?labelSelector=app={app}")["items"]
         return {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods if is_ready(pod)}
 
-    def count_new_leaks(self) -> Counter[tuple[str, str]]:
-        """Return the packets for Services and pods that have left a server since the previous call."""
+    def check_leaks(self, ignored_source: str = "") -> list[Problem]:
+        """Return a problem if packets for Services or pods have left a server since the previous call."""
         before, self._leaks = self._leaks, count_leaked_packets(LAB, CLUSTER_CIDRS)
-        return self._leaks - before
+        leaked = {pair: count for pair, count in (self._leaks - before).items() if pair[0] != ignored_source}
+        return [Problem(Check.LEAKED_PACKETS, f"these packets left their server: {leaked}")] if leaked else []
 
     def find_volume_node(self) -> str:
         return self.user.json(f"fairlead volume ls {application.CLAIM}")["volumes"][0]["node"]

@@ -34,7 +34,8 @@ def run_soak_lab() -> Iterator[Soak]:
             with soak.workload.run():
                 soak.wait_for_workload()
                 soak.model.acknowledged += soak.workload.finish_history().list_acknowledged()
-                soak.count_new_leaks()
+                leaks = soak.check_leaks()
+                assert soak.is_prepared or not leaks, leaks
                 yield soak
 
 

@@ -12,7 +12,6 @@ from random import Random
 from fairlead_testing.soak import checks
 from fairlead_testing.soak.cluster import Soak
 from fairlead_testing.soak.history import (
-    Check,
     History,
     Probe,
     Problem,
@@ -58,8 +57,7 @@ def run_step(soak: Soak, record: StepRecord, seed: int) -> list[Problem]:
     lost_writes = check_writes(soak.model.acknowledged, stored, history.rollbacks)
     soak.model.acknowledged = [write for write in soak.model.acknowledged if write.key in stored]
     soak.save_model()
-    if leaked := soak.count_new_leaks():
-        history.problems.append(Problem(Check.LEAKED_PACKETS, f"these packets left their server: {dict(leaked)}"))
+    history.problems += soak.check_leaks()
     return [*lost_writes, *check_errors(history, step.limits), *check_drains(history.samples), *history.problems]
 
 

@@ -22,12 +22,16 @@ def replace_running_node(soak: Soak) -> None:
         soak.move_volume(old)
     new = _add_spare_server(soak)
     command = f"fairlead node replace {old} --with {new}"
-    assert CLAIM in soak.user.read_output(f"{command} --dry-run")
+    preview = soak.user.run(f"{command} --dry-run")
+    assert CLAIM in preview
+    _open_control_plane_ports(preview)
     soak.move_volume(new)
     soak.swap_member(old, new)
     soak.user.run(f"{command} --yes {old}")
     assert_cluster_is_settled(soak)
     soak.reinstall_server(old)
+    # A removed server has no leak guard, and its kernel still tries to close the API server's connections.
+    soak.workload.history.problems += soak.check_leaks(ignored_source=get_server_address(LAB, old))
     soak.user.run(f"fairlead kubeconfig {CLUSTER} --merge")
 
 
@@ -71,6 +75,14 @@ def _add_spare_server(soak: Soak) -> str:
     soak.installed.follow_firewall_advice(command)
     soak.user.run(command)
     return node
+
+
+def _open_control_plane_ports(preview: str) -> None:
+    """Follow the warnings of a preview, because ufw has only the rules of a worker for the new server."""
+    advice = re.findall(r"will wait for (\S+)\. .*?Run `(.*?)`", preview)
+    assert advice, preview
+    for node, script in advice:
+        run_on_server(node, script)
 
 
 def _push_lost_images(soak: Soak, unused_image: str) -> None:
