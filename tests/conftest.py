@@ -17,6 +17,8 @@ from hypothesis import HealthCheck, settings
 from fairlead_controller.store import migrate
 from fairlead_testing.migration_cache import upgrade_schema_from_cache
 
+pytest.register_assert_rewrite("fairlead_testing.soak")  # its checks must show the values that differ
+
 # Only "thorough" searches for new examples, so that an unrelated change does not fail by chance.
 settings.register_profile(
     "quick", max_examples=60, derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]

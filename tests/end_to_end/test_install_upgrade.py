@@ -27,9 +27,10 @@ CURRENT_IMAGE = f"fairlead/controller:{version('fairlead')}"
 def cluster(tmp_path_factory):
     def provide_both_versions(home):
         checkout = tmp_path_factory.mktemp("release")
-        create_bundle(install_release(RELEASE_COMMIT, checkout) / "fairlead", home / "released.tar", RELEASE_KUBERNETES)
+        released = install_release(RELEASE_COMMIT, checkout) / "fairlead"
+        create_bundle(released, home / "released.tar", RELEASE_KUBERNETES, ["--no-compress"])
         install_wheel(home, checkout, "released")
-        provide_wheel_and_bundle(home)
+        provide_wheel_and_bundle(home, ["--no-compress"])
 
     with open_workstation(LAB, provide_both_versions) as user:
         yield InstalledCluster(LAB, user)

@@ -80,6 +80,6 @@ STEPS = [
     Step("partition", partition_node, NODE_LOSS_LIMITS | {Probe.PORT: 180, Probe.VOLUME: 240}, SLOW_FAILOVER),
     Step("firewall-flush", flush_firewall, dict.fromkeys(Probe, 60) | {Probe.API: 0}),
     Step("starved-cpu", starve_cpu),
-    Step("power-loss", cut_all_power, dict.fromkeys(Probe, 420)),
+    Step("power-loss", cut_all_power, dict.fromkeys(Probe, 240)),
     Step("restart-daemons", restart_daemons),
 ]

@@ -14,7 +14,7 @@ from fairlead_testing.soak.cluster import APPLY, CLUSTER, Soak
 from fairlead_testing.soak.history import Check, KnownFault, Probe, Problem, check_waves
 from fairlead_testing.soak.step import Step
 
-DRAIN_LIMITS = {Probe.VOLUME: 300}
+DRAIN_LIMITS = {Probe.VOLUME: 200}
 """A pod with a local volume cannot move, so it is down while its node is drained."""
 INGRESS_RESTART_LIMITS = {Probe.SITE: 20, Probe.SERVICE: 20, Probe.VOLUME: 20}
 """A new ingress pod returns 404 until it has its routes. Probes can miss that, so it is not a `KnownFault`."""
@@ -97,7 +97,7 @@ def _list_upgrade_states(soak: Soak) -> list[str]:
 
 
 STEPS = [
-    Step("reboot", reboot_nodes, INGRESS_RESTART_LIMITS | DRAIN_LIMITS | {Probe.PORT: 400}, EARLY_WAVE),
+    Step("reboot", reboot_nodes, INGRESS_RESTART_LIMITS | DRAIN_LIMITS | {Probe.PORT: 240}, EARLY_WAVE),
     Step("agent-upgrade", upgrade_agents),
     Step("chart-upgrade", upgrade_chart),
 ]

@@ -118,7 +118,7 @@ def _count_reports(soak: Soak) -> int:
 
 STEPS = [
     Step("restore-etcd", restore_etcd, {Probe.API: 180}),
-    Step("restore-volume", restore_volume, {Probe.VOLUME: 180}),
+    Step("restore-volume", restore_volume, {Probe.VOLUME: 90}),
     Step("restore-controller", restore_controller),
-    Step("recover-quorum", recover_quorum, dict.fromkeys(Probe, 480)),
+    Step("recover-quorum", recover_quorum, dict.fromkeys(Probe, 360)),
 ]

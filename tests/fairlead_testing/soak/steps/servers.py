@@ -107,7 +107,7 @@ def _expect_harmless_return(soak: Soak, node: str) -> None:
 
 
 STEPS = [
-    Step("replace-node", replace_running_node, {Probe.VOLUME: 240}),
+    Step("replace-node", replace_running_node, {Probe.VOLUME: 180}),
     Step(
         "takeover",
         take_over,

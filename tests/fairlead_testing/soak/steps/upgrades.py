@@ -79,5 +79,5 @@ def _import_images(soak: Soak) -> None:
 STEPS = [
     Step("undo-minor-upgrade", undo_minor_upgrade),
     Step("minor-upgrade", upgrade_minor_version, DRAIN_LIMITS, EARLY_WAVE, after="undo-minor-upgrade"),
-    Step("restore-previous-minor", restore_previous_version, dict.fromkeys(Probe, 240), after="minor-upgrade"),
+    Step("restore-previous-minor", restore_previous_version, dict.fromkeys(Probe, 180), after="minor-upgrade"),
 ]
