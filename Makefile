@@ -35,7 +35,7 @@ images: lab-engine        ## Install the test packages and build the images into
 	deploy/test-packages.sh
 	fairlead images build
 
-test: $(VENV)/ready       ## Run the static checks and the fast tests (3 to 6 minutes, no root, no Docker)
+test: $(VENV)/ready       ## Run the static checks and the fast tests (no root, no Docker)
 	@$(MAKE) -j 2 --keep-going check fast-tests
 
 fast-tests: $(VENV)/ready
