@@ -58,8 +58,8 @@ class InspectionResult:
 class JoinFindings:
     """The controller's record of the preflight checks of joining nodes, by node ID.
 
-    `reviewed` has the cluster for which a user's command has checked a node. `errors` has the failed checks of the
-    nodes that joined automatically.
+    `reviewed` has the cluster for which a user's command has checked a node. `errors` has the checks that
+    failed after a node joined or was promoted automatically.
     """
 
     reviewed: dict[str, str] = field(default_factory=dict)

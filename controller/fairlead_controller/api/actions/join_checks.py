@@ -8,6 +8,9 @@ The checks race with the start of the node's components, so they treat the node 
 are no conflict. A container that starts during an inspection still looks like another Kubernetes installation, so a
 check must fail twice in a row before it is reported.
 
+A node can also get the control plane role automatically, after `node remove` or `node forget`. The firewalls of all
+control plane nodes are then checked in the same way, because their rules can cover only the previous roles.
+
 The checks do not delay the join, because no user is present who could skip a check. All state is in memory: after a
 restart, the existing members count as checked, so that a large fleet is not inspected again.
 """
@@ -16,16 +19,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 import structlog
 
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.node_checks import build_member_targets
-from fairlead_controller.api.actions.preflight import PreflightResult, run_preflight
+from fairlead_controller.api.actions.preflight import CONTROL_PLANE_PORTS, PreflightResult, run_preflight
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.node import Fleet
+from fairlead_controller.model.node import Claim, Fleet, NodeRole
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError
@@ -43,7 +47,8 @@ class JoinChecker:
 
     def __init__(self, deps: ApiDependencies) -> None:
         self._deps = deps
-        self._members: dict[str, str] | None = None
+        self._claims: dict[str, Claim] | None = None
+        self._firewall_only_ids: set[str] = set()
         self._due_at: dict[str, float] = {}
         self._failed_checks: dict[str, set[str]] = {}
 
@@ -63,7 +68,7 @@ class JoinChecker:
         """Check the connected members that are new, or whose failed checks are due again."""
         deps = self._deps
         claims = await deps.store.read(lambda repositories: repositories.claims.all())
-        self._track_members({claim.node_id: claim.cluster for claim in claims})
+        self._track_members({claim.node_id: claim for claim in claims})
         now = deps.clock.now()
         reachable = deps.sessions.get_reachable_ids()
         due_ids = {node_id for node_id, due_at in self._due_at.items() if due_at <= now and node_id in reachable}
@@ -72,21 +77,43 @@ class JoinChecker:
         nodes = await deps.store.read(lambda repositories: repositories.nodes.all())
         clusters = await deps.store.read(lambda repositories: repositories.clusters.all())
         fleet = Fleet(nodes, claims)
-        for result in await run_preflight(deps, build_member_targets(fleet, clusters, due_ids), fleet):
+        targets = [
+            replace(target, only_ports=CONTROL_PLANE_PORTS) if target.node.id in self._firewall_only_ids else target
+            for target in build_member_targets(fleet, clusters, due_ids)
+        ]
+        for result in await run_preflight(deps, targets, fleet):
             await self._record_result(result)
 
-    def _track_members(self, members: dict[str, str]) -> None:
-        """Schedule the new members, and discard the former ones. `members` has the cluster of each node ID."""
+    def _track_members(self, claims: dict[str, Claim]) -> None:
+        """Schedule the checks for new members and roles, and discard the former members. `claims` is by node ID."""
         findings = self._deps.join_findings
-        previous_members = members if self._members is None else self._members
-        for node_id, _ in previous_members.items() - members.items():
-            self._due_at.pop(node_id, None)
-            self._failed_checks.pop(node_id, None)
-            findings.errors.pop(node_id, None)
-        for node_id, cluster in members.items() - previous_members.items():
-            if findings.reviewed.pop(node_id, "") != cluster:
+        previous_claims = claims if self._claims is None else self._claims
+        self._claims = claims
+        for node_id, previous in previous_claims.items():
+            if node_id not in claims or claims[node_id].cluster != previous.cluster:
+                self._stop_checking(node_id)
+        changed_control_planes: set[str] = set()
+        for node_id, claim in claims.items():
+            old = previous_claims.get(node_id)
+            if old is None or old.cluster != claim.cluster:
+                if findings.reviewed.pop(node_id, "") == claim.cluster:
+                    continue
                 self._due_at[node_id] = 0.0
-        self._members = members
+            elif old.role is claim.role:
+                continue
+            if claim.role is NodeRole.CONTROL_PLANE:
+                changed_control_planes.add(claim.cluster)
+        for node_id, claim in claims.items():
+            is_affected = claim.cluster in changed_control_planes and claim.role is NodeRole.CONTROL_PLANE
+            if is_affected and node_id not in self._due_at:
+                self._due_at[node_id] = 0.0
+                self._firewall_only_ids.add(node_id)
+
+    def _stop_checking(self, node_id: str) -> None:
+        self._due_at.pop(node_id, None)
+        self._failed_checks.pop(node_id, None)
+        self._firewall_only_ids.discard(node_id)
+        self._deps.join_findings.errors.pop(node_id, None)
 
     async def _record_result(self, result: PreflightResult) -> None:
         node = result.target.node
@@ -97,8 +124,7 @@ class JoinChecker:
         errors = tuple(item for item in result.findings if item.is_error and item.check not in _IGNORED_CHECKS)
         failed_before = self._failed_checks.pop(node.id, set())
         if not errors:
-            del self._due_at[node.id]
-            known_errors.pop(node.id, None)
+            self._stop_checking(node.id)
             return
         self._failed_checks[node.id] = {error.check for error in errors}
         confirmed = tuple(error for error in errors if error.check in failed_before)
@@ -118,4 +144,4 @@ class JoinChecker:
 
 def _describe_errors(node: str, errors: Sequence[Finding]) -> str:
     details = " ".join(f"[{error.check}] {error.reason}" for error in errors)
-    return f"{node} joined automatically, but failed preflight checks. {details}"
+    return f"{node} failed preflight checks after an automatic change of the cluster's nodes. {details}"

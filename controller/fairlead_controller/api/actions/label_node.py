@@ -92,7 +92,7 @@ class NodeLabeler:
         """Run the preflight checks on the nodes that would join a cluster, or change their role or runtime."""
         findings: list[Finding] = []
         for change in relabeling.changes:
-            if [item.role for item in (change.old, change.new) if item] == [NodeRole.WORKER, NodeRole.CONTROL_PLANE]:
+            if _is_control_plane(change.new) and not _is_control_plane(change.old):
                 findings += await preflight.check_control_plane_firewalls(
                     self._deps, change.cluster, change.fleet, [change.node.id]
                 )
@@ -111,7 +111,7 @@ class NodeLabeler:
             images = await run_planner(state, list, check_planned_images(state, self._deps.images.inventory))
             findings += (item for item in images if item.node == change.node.name)
             findings += select_findings(result.findings, NEW_RUNTIME_CHECKS) if change.old else result.findings
-        return tuple(findings)
+        return tuple(dict.fromkeys(findings))
 
     async def inspect_impact(self, relabeling: Relabeling, timeout_seconds: float) -> NodeImpact:
         """Return the volumes and pods that the node strands if it leaves its cluster."""
@@ -317,6 +317,10 @@ def _describe_change(change: PlacementChange) -> Iterator[str]:
         )
     if new.role is NodeRole.WORKER:
         yield from pools.describe_overlap(cluster, [change.node])
+
+
+def _is_control_plane(position: Position | None) -> bool:
+    return position is not None and position.role is NodeRole.CONTROL_PLANE
 
 
 def _describe_position(position: Position) -> str:

@@ -60,6 +60,7 @@ from fairlead_wire.reasons import Reason
 INSPECT_TIMEOUT_SECONDS = 10.0
 """The agent's own timeout is 5 s. The rest allows for network delay and for a concurrent inspection."""
 MAX_CONCURRENT_NODES = 64
+CONTROL_PLANE_PORTS = (ports.ETCD_CLIENT, ports.ETCD_PEER, ports.APISERVER)
 
 
 @dataclass(frozen=True)
@@ -71,7 +72,7 @@ class PreflightTarget:
     - `kubelet_sees_image`: whether its kubelet is of the first edition and uses its image's file system.
     - `peers`: all servers of the cluster, including this node.
     - `addresses`: the IP addresses that the node probes for conflicts on its network.
-    - `only_ports`: the ports that the `firewall` check tests. Default: all that the node requires.
+    - `only_ports`: run only the `firewall` check, and only for these ports.
     """
 
     node: Node
@@ -169,9 +170,8 @@ async def check_control_plane_firewalls(
     connected = deps.sessions.get_connected_ids()
     members = tuple((node, roles[node.id]) for node in fleet.nodes if node.id in roles and node.id in connected)
     peers = PeerIndex.from_members(members)
-    tested_ports = (ports.ETCD_CLIENT, ports.ETCD_PEER, ports.APISERVER)
     targets = [
-        PreflightTarget(node, role, cluster, claimed=True, peers=peers, only_ports=tested_ports)
+        PreflightTarget(node, role, cluster, claimed=True, peers=peers, only_ports=CONTROL_PLANE_PORTS)
         for node, role in members
         if role is NodeRole.CONTROL_PLANE
     ]
@@ -328,7 +328,10 @@ async def _check_target(
             files=cluster.files,
             balancer=get_load_balancer_ranges(spec),
         )
-    return PreflightResult(target, run_checks(case), inspection)
+    findings = run_checks(case)
+    if target.only_ports:
+        findings = tuple(select_findings(findings, ("firewall",)))
+    return PreflightResult(target, findings, inspection)
 
 
 def _build_unreachable_finding(node: Node, error: FairleadError) -> Finding:

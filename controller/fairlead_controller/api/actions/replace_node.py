@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
@@ -23,6 +24,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS, Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.preflight import Finding
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.operations.effects import build_removal_effect
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS
@@ -100,7 +102,7 @@ class NodeReplacer:
             self._deps.feed.publish(f"operation/{operation_id}")
         return result
 
-    async def warn_about_firewalls(self, result: NodeReplacement) -> list[str]:
+    async def warn_about_firewalls(self, result: NodeReplacement, timeout_seconds: float) -> list[str]:
         """Return the firewalls that keep the successor of a control plane node out of etcd, with their fixes.
 
         They are not errors, because the check can be wrong, and must never prevent the replacement of a lost node.
@@ -111,8 +113,12 @@ class NodeReplacer:
         fleet = await self._deps.store.read(
             lambda repositories: Fleet(repositories.nodes.all(), repositories.claims.all())
         )
-        findings = await check_control_plane_firewalls(self._deps, cluster, fleet, [result.successor.id])
-        return [f"The replacement will wait for {item.node}. {item.reason} {item.cure}" for item in findings]
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                findings = await check_control_plane_firewalls(self._deps, cluster, fleet, [result.successor.id])
+        except TimeoutError:
+            return ["Could not check the firewalls of the control plane nodes, because a node did not respond in time."]
+        return [_describe_firewall_finding(finding) for finding in findings]
 
     async def _check_quorum(self, name: str) -> None:
         """Raise `Refused` for a control plane node of a cluster without quorum, because etcd cannot change members."""
@@ -172,6 +178,12 @@ class NodeReplacer:
             self._deps.sessions.forget(result.membership.node.id)
         if result.operation is not None:
             self._deps.reconciler.wake(result.operation.cluster, result.operation.cause_id)
+
+
+def _describe_firewall_finding(finding: Finding) -> str:
+    if finding.check == "firewall":
+        return f"The replacement will wait for {finding.node}. {finding.reason} {finding.cure}"
+    return f"Could not check the firewall of {finding.node}. {finding.reason}"
 
 
 def find_replacement(repositories: Repositories, name: str) -> Operation | None:

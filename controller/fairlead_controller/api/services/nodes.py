@@ -282,7 +282,8 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
             replacement = await self._replacer.preview(name, request)
         impact = await self._inspect_impact(replacement.membership.node, context, is_replaced=True)
         if request.validate_only:
-            impact.warnings.extend(await self._replacer.warn_about_firewalls(replacement))
+            timeout = _compute_query_timeout(context)
+            impact.warnings.extend(await self._replacer.warn_about_firewalls(replacement, timeout))
         else:
             request.id = replacement.membership.node.id
             replacement = await self._replacer.replace(name, request)

@@ -127,9 +127,9 @@ def _is_low_on_space(free: int, total: int, percent: int) -> bool:
 
 
 def list_join_warnings(state: ClusterState, errors: Mapping[str, Sequence[Finding]]) -> Iterator[Concern]:
-    """Yield a warning for each failed preflight check of the cluster's nodes that joined automatically."""
+    """Yield a warning for each failed preflight check after a node joined or was promoted automatically."""
     claims = state.fleet.list_claims(state.cluster.name) if errors else ()
     for claim in claims:
         for error in errors.get(claim.node_id, ()):
-            reason = f"{error.node} joined automatically, but fails the preflight check {error.check}."
+            reason = f"{error.node} fails the preflight check {error.check}."
             yield Concern((error.node,), "preflight", reason, error.reason, error.cure, warning=True)
