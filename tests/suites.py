@@ -185,9 +185,12 @@ def install_requirements(part: Part) -> bool:
 
 def remove_labs(part: Part) -> None:
     """Remove the labs of a part, including any that an interrupted run left behind."""
+    from fairlead_testing.lab.server_disks import remove_disks  # needs the virtual environment
+
     for lab in part.labs:
         command = [FAIRLEAD, "lab", "down", "--name", lab]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=LAB_DOWN_SECONDS)
+        remove_disks(lab)
 
 
 def run_until_stalled(command: Sequence[str], env: dict[str, str], seconds: float) -> int | None:

@@ -19,6 +19,8 @@ from .conftest import CONTROL_PLANE, WORKER
 
 NODES = (CONTROL_PLANE, WORKER)
 ETCD_OWNER = f"{etcd.USER_ID}:{etcd.USER_ID}"
+KUBELET_PORT = 10250
+"""Only the pod firewall closes this port to pods. The node firewall also closes the ports of etcd."""
 
 
 @pytest.fixture(scope="module")
@@ -77,9 +79,12 @@ def test_pod_cannot_reach_etcd_the_kubelets_or_the_controller(lab: LabCluster, a
         "etcd": (control_plane, 2379),
         "etcd peers": (control_plane, 2380),
         "etcd through a Service": (admin.read("service/detour", ".spec.clusterIP"), 80),
-        "its kubelet": (lab.address(node), 10250),
-        "another kubelet": (lab.address(other_node), 10250),
-        "another kubelet in the pod CIDR": (admin.read(f"node/{other_node}", ".spec.podCIDR").partition("/")[0], 10250),
+        "its kubelet": (lab.address(node), KUBELET_PORT),
+        "another kubelet": (lab.address(other_node), KUBELET_PORT),
+        "another kubelet in the pod CIDR": (
+            admin.read(f"node/{other_node}", ".spec.podCIDR").partition("/")[0],
+            KUBELET_PORT,
+        ),
         **{f"the controller's port {port}": (controller, port) for port in (7070, 7071, 7072)},
     }
     script = build_connect_script(targets)
@@ -104,7 +109,9 @@ def test_metrics_server_and_the_connectivity_checks_work(lab: LabCluster, admin:
 def test_deleted_firewall_rules_are_restored(lab: LabCluster, admin: Kubectl) -> None:
     lab.shell(WORKER, f"docker exec fairlead-agent nft delete table {TABLE}")
     address = lab.address(CONTROL_PLANE)
-    eventually(lambda: admin.connect(WORKER, address, 2379) == DROPPED, "etcd is closed again", seconds=30)
+    eventually(
+        lambda: admin.connect(WORKER, address, KUBELET_PORT) == DROPPED, "the kubelet is closed again", seconds=30
+    )
 
 
 def test_etcd_serves_a_reissued_certificate_without_a_restart(lab: LabCluster) -> None:
@@ -141,9 +148,9 @@ def test_cluster_can_opt_out_and_in_again(lab: LabCluster, admin: Kubectl) -> No
     address = lab.address(CONTROL_PLANE)
     lab.apply(security={"profile": "default", "nonRootEtcd": False})
     assert read_etcd_status(lab)["Uid"] == "0"
-    eventually(lambda: admin.connect(WORKER, address, 2379) == OPEN, "the pod firewall is removed", seconds=30)
+    eventually(lambda: admin.connect(WORKER, address, KUBELET_PORT) == OPEN, "the pod firewall is removed", seconds=30)
     # The files of a cluster that has never opted in belong to root.
     lab.shell(lab.node, f"chown -R 0:0 {paths.ETCD_DATA} && chmod 700 {paths.ETCD}")
     lab.apply()
     assert_etcd_is_confined(lab)
-    eventually(lambda: admin.connect(WORKER, address, 2379) == DROPPED, "the pod firewall is back", seconds=30)
+    eventually(lambda: admin.connect(WORKER, address, KUBELET_PORT) == DROPPED, "the pod firewall is back", seconds=30)

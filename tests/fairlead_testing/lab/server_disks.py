@@ -35,3 +35,9 @@ def remove_disk(node):
         subprocess.run(["umount", "--lazy", disk], check=True, timeout=120)
     if disk.exists():
         disk.rmdir()
+
+
+def remove_disks(lab_name):
+    """Discard the disks of a removed lab."""
+    for disk in _DIRECTORY.glob(f"{lab_name}-*"):
+        remove_disk(disk.name)

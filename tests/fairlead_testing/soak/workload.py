@@ -154,7 +154,7 @@ class Workload:
                 text = response.read().decode(errors="replace")
             if response.status >= http.client.MULTIPLE_CHOICES:
                 raise OSError(f"HTTP {response.status} from {address}")
-            if not (pod := response.getheader("X-Pod", host)).startswith(host.partition(".")[0]):
+            if not (pod := response.getheader("X-Pod", "another server")).startswith(host.partition(".")[0]):
                 raise OSError(f"{pod} responded for {host}")
             return text
         raise OSError("no server accepts connections")

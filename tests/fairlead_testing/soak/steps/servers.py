@@ -27,6 +27,7 @@ def replace_running_node(soak: Soak) -> None:
     _open_control_plane_ports(preview)
     soak.move_volume(new)
     soak.swap_member(old, new)
+    soak.workload.history.problems += soak.check_leaks()
     soak.user.run(f"{command} --yes {old}")
     assert_cluster_is_settled(soak)
     soak.reinstall_server(old)
