@@ -19,6 +19,7 @@ does not. `--skip-check NAME` ignores the errors of one check, and is recorded i
 Preflight checks test whether a server meets the [system requirements](../getting-started/requirements.md). `plan` and
 `apply` check each node that the spec adds. Existing nodes get only the checks for a new runtime, add-on, port, address
 or image. A node that joins a cluster automatically is checked after it joins, and `fairlead status` shows its errors.
+The same applies to the control plane's firewalls after an automatic promotion, for example after `node remove`.
 
 {preflight}
 
