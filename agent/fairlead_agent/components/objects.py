@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -24,9 +23,9 @@ from fairlead_agent.components.readiness import (
     build_pods_path,
     find_readiness_problem,
     is_node_offline,
-    is_workload_status_current,
     list_suspect_nodes,
 )
+from fairlead_agent.components.workload_controllers import WorkloadControllers
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
@@ -52,7 +51,6 @@ SCHEMA_MISMATCH = "failed to create typed patch object"
 """Text in the 500 response for a field that the object's kind does not have."""
 MAX_NODE_LOOKUPS = 20
 """Limits the requests of one readiness check while a DaemonSet starts on many nodes."""
-CONTROLLERS_LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
 
 
 class KubernetesApplier:
@@ -74,8 +72,7 @@ class KubernetesApplier:
         # The agent queues the spec's objects separately, so that they cannot occupy the threads of the core objects.
         self._spec_calls = HttpCalls(endpoint, paths, "spec-objects")
         self._manifests = ManifestApplier(self._spec_calls)
-        self._has_seen_controllers = False
-        self._last_renewal = ""
+        self._controllers = WorkloadControllers(self._spec_calls)
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
         """Force-apply an object, which reverts changes by others to Fairlead's fields.
@@ -97,6 +94,7 @@ class KubernetesApplier:
     def forget_applied(self) -> None:
         """Forget what was applied, because a restore may replace the cluster's objects."""
         self._manifests.forget_applied()
+        self._controllers = WorkloadControllers(self._spec_calls)
 
     async def _send_apply(self, spec: ObjectSpec) -> tuple[int, str]:
         """Send the server-side apply request for an object, and return the status and body."""
@@ -118,22 +116,9 @@ class KubernetesApplier:
             pods = json.loads(body)["items"] if status == 200 else ()
             suspects = list_suspect_nodes(live, pods)[:MAX_NODE_LOOKUPS]
             problem = find_readiness_problem(live, pods, [name for name in suspects if await self._is_offline(name)])
-        if not problem and live["kind"] in ("Deployment", "DaemonSet") and not await self._have_controllers_started():
-            problem = (
-                f"{live['kind']} {live['metadata']['name']}: waiting for kube-controller-manager to check its pods"
-            )
+        if not problem and live["kind"] in ("Deployment", "DaemonSet") and not await self._controllers.have_started():
+            problem = f"{live['kind']} {live['metadata']['name']}: waiting for kube-controller-manager to check it"
         return ApplyResult(False, True, problem, unready=True) if problem else ApplyResult(True)
-
-    async def _have_controllers_started(self) -> bool:
-        """Return whether the status of workloads has been current since this agent started, for example at boot."""
-        if self._has_seen_controllers:
-            return True
-        status, body = await self._spec_calls.request("GET", CONTROLLERS_LEASE, None, "application/json")
-        if status == 200:
-            lease = json.loads(body)
-            self._has_seen_controllers |= is_workload_status_current(lease, self._last_renewal, time.time())
-            self._last_renewal = lease["spec"].get("renewTime") or ""
-        return self._has_seen_controllers or status == 404  # a flag can rename the Lease
 
     async def _is_offline(self, node: str) -> bool:
         status, body = await self._spec_calls.request("GET", f"/api/v1/nodes/{node}", None, "application/json")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from datetime import datetime
 from typing import Any
 from urllib.parse import urlencode
 
@@ -15,9 +14,6 @@ Object = Mapping[str, Any]
 
 _POST_FILTER_RESULTS = re.compile(r"\.? (no new claims to deallocate|preemption:).*", re.DOTALL)
 """The end of a scheduler message, which lists failed attempts at preemption and deallocation, not the cause."""
-_LEADER_SETTLE_SECONDS = 10
-"""How long a new leader of kube-controller-manager needs to start its controllers and update the workloads."""
-_RECENT_RENEWAL_SECONDS = 10
 
 
 def find_readiness_problem(live: Object, pods: Sequence[Object] = (), offline_nodes: Collection[str] = ()) -> str:
@@ -39,20 +35,6 @@ def find_readiness_problem(live: Object, pods: Sequence[Object] = (), offline_no
     current_pods = (pod for pod in pods if not find_shutdown_time(pod))
     pod_problem = next((reason for pod in current_pods for reason in _list_pod_problems(pod)), "")
     return "; ".join(filter(None, (f"{live['kind']} {live['metadata']['name']}: {problem}", pod_problem)))
-
-
-def is_workload_status_current(lease: Object, previous_renewal: str, now: float) -> bool:
-    """Return whether kube-controller-manager's Lease shows that the status of workloads is being updated.
-
-    After all control plane nodes were down, each workload keeps its old status until a new leader has started. A
-    renewal since the previous read also counts, so that the result does not depend on the leader's clock.
-    """
-    acquisition, renewal = (lease["spec"].get(key) for key in ("acquireTime", "renewTime"))
-    if not acquisition or not renewal or not lease["spec"].get("holderIdentity"):
-        return False
-    acquired_at, renewed_at = (datetime.fromisoformat(text).timestamp() for text in (acquisition, renewal))
-    is_renewed = abs(now - renewed_at) <= _RECENT_RENEWAL_SECONDS or previous_renewal not in ("", renewal)
-    return is_renewed and renewed_at - acquired_at >= _LEADER_SETTLE_SECONDS
 
 
 def build_pods_path(live: Object) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -59,8 +60,17 @@ class JoinFindings:
     """The controller's record of the preflight checks of joining nodes, by node ID.
 
     `reviewed` has the cluster for which a user's command has checked a node. `errors` has the checks that
-    failed after a node joined or was promoted automatically.
+    failed after a node joined or was promoted automatically. `unchecked_firewalls` has the clusters whose latest change
+    skipped the `firewall` check.
     """
 
     reviewed: dict[str, str] = field(default_factory=dict)
     errors: dict[str, tuple[Finding, ...]] = field(default_factory=dict)
+    unchecked_firewalls: set[str] = field(default_factory=set)
+
+    def record_skipped_checks(self, cluster: str, checks: Collection[str]) -> None:
+        """Record the checks that a user skips for a change of a cluster."""
+        if "firewall" in checks:
+            self.unchecked_firewalls.add(cluster)
+        else:
+            self.unchecked_firewalls.discard(cluster)

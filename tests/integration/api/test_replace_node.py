@@ -95,8 +95,22 @@ async def run_cluster_with_blocking_worker(match: str) -> AsyncIterator[tuple[Fl
         yield server, anna, worker
 
 
+def has_no_worker(server: FleetServer) -> bool:
+    claims = server.store.now(lambda repositories: repositories.claims.all())
+    return all(claim.role is NodeRole.CONTROL_PLANE for claim in claims)
+
+
+@pytest.fixture
+def _recheck_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(join_checks, "RECHECK_SECONDS", 0.0)
+    monkeypatch.setattr(join_checks, "CONFIRM_SECONDS", 0.0)
+
+
+@pytest.mark.usefixtures("_recheck_at_once")
 async def test_label_that_promotes_a_worker_checks_its_firewall() -> None:
-    async with run_cluster_with_blocking_worker("{tier: core}") as (_, anna, _):
+    async with run_cluster_with_blocking_worker("{tier: core}") as (server, anna, _):
+        checker = join_checks.JoinChecker(server.deps)
+        await checker.run_round()
         await anna.nodes.ForgetNode(nodes_pb2.ForgetNodeRequest(name="nodes/lab-3"))
         request = nodes_pb2.LabelNodeRequest(name="nodes/lab-4", labels={"tier": "core"}, validate_only=True)
         request.pin = (await anna.nodes.LabelNode(request)).pin
@@ -104,10 +118,16 @@ async def test_label_that_promotes_a_worker_checks_its_firewall() -> None:
         error = await expect_error(anna.nodes.LabelNode(request))
         assert (error.reason, [problem.where for problem in error.problems]) == ("CHECKS_FAILED", ["lab-4"])
 
+        request.skip_checks.append("firewall")
+        await anna.nodes.LabelNode(request)
+        await wait_on_feed(server.feed, "events", partial(has_no_worker, server))
+        await checker.run_round()
+        await checker.run_round()
+        assert server.events("checks-failed") == []
 
-async def test_status_reports_the_firewall_of_an_automatically_promoted_worker(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(join_checks, "RECHECK_SECONDS", 0.0)
-    monkeypatch.setattr(join_checks, "CONFIRM_SECONDS", 0.0)
+
+@pytest.mark.usefixtures("_recheck_at_once")
+async def test_status_reports_the_firewall_of_an_automatically_promoted_worker() -> None:
     async with run_cluster_with_blocking_worker("{}") as (server, anna, worker):
         checker = join_checks.JoinChecker(server.deps)
 
@@ -117,13 +137,11 @@ async def test_status_reports_the_firewall_of_an_automatically_promoted_worker(m
             concerns = (await FleetStatusCollector(server.deps).collect()).concerns
             return [node for item in concerns if item.subject == "preflight" for node in item.nodes]
 
-        def has_no_worker() -> bool:
-            claims = server.store.now(lambda repositories: repositories.claims.all())
-            return all(claim.role is NodeRole.CONTROL_PLANE for claim in claims)
-
         assert await list_warned_nodes() == []
         await anna.nodes.ForgetNode(nodes_pb2.ForgetNodeRequest(name="nodes/lab-3"))
-        await wait_on_feed(server.feed, "events", has_no_worker)
+        await wait_on_feed(server.feed, "events", partial(has_no_worker, server))
+        assert await list_warned_nodes() == ["lab-4"]
+        worker.inspection = Inspection(worker.facts, gaps=("firewall: timed out",))
         assert await list_warned_nodes() == ["lab-4"]
         worker.inspection = Inspection(worker.facts, ip_forward=False)  # other checks do not apply to a member
         assert await list_warned_nodes() == []

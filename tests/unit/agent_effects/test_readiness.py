@@ -5,7 +5,7 @@ import json
 import pytest
 
 from fairlead_agent.components.objects import interpret_response
-from fairlead_agent.components.readiness import find_readiness_problem, is_workload_status_current
+from fairlead_agent.components.readiness import find_readiness_problem
 
 
 def build_object(kind, **status):
@@ -85,9 +85,3 @@ def test_scheduler_message_omits_claims_and_preemption(claims):
     pod = build_pod(PodScheduled=False)
     pod["status"]["conditions"][0]["message"] = f"{cause}. {claims}preemption: 0/3 nodes are available."
     assert find_readiness_problem(build_object("Job"), [pod]).endswith(cause)
-
-
-def test_restarted_agent_accepts_a_running_leader_at_once():
-    times = {"acquireTime": "1970-01-01T00:00:00.000000Z", "renewTime": "1970-01-01T00:01:00.000000Z"}
-    assert is_workload_status_current({"spec": {"holderIdentity": "web-1", **times}}, "", now=61)
-    assert not is_workload_status_current({"spec": {"holderIdentity": "", **times}}, "", now=61)

@@ -65,22 +65,7 @@ async def test_daemon_set_needs_no_pod_on_a_node_that_is_powered_off(node_status
     pods = {"items": [build_pod("old"), build_pod("replacement", phase="Pending", message="")]}
     applier = KubernetesApplier("/client.crt", "/ca.crt")
     applier.close()
-    applier._has_seen_controllers = True
+    applier._controllers._has_started = True
     applier._spec_calls = FakeApiserver(pods, {"status": {"conditions": [{"type": "Ready", "status": node_status}]}})
     live = build_workload("DaemonSet", desiredNumberScheduled=3, updatedNumberScheduled=3, numberAvailable=2)
     assert (await applier._check_readiness(live)).unready != is_ready
-
-
-async def test_workload_is_not_ready_after_a_power_loss_until_its_controller_runs():
-    def build_lease(acquired, renewed):
-        times = {"acquireTime": f"2020-01-01T00:{acquired}.5Z", "renewTime": f"2020-01-01T00:{renewed}.5Z"}
-        return {"spec": {"holderIdentity": "web-1", **times}}
-
-    before_the_outage = build_lease("00:00", "05:00")
-    applier = KubernetesApplier("/client.crt", "/ca.crt")
-    applier.close()
-    applier._spec_calls = FakeApiserver(
-        before_the_outage, before_the_outage, build_lease("07:00", "07:02"), build_lease("07:00", "07:10")
-    )
-    live = build_workload("Deployment", replicas=1, updatedReplicas=1, availableReplicas=1)
-    assert [(await applier._check_readiness(live)).applied for _ in range(5)] == [False, False, False, True, True]

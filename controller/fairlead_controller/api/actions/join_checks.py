@@ -31,6 +31,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Claim, Fleet, NodeRole
 from fairlead_controller.model.preflight import Finding
+from fairlead_controller.plan.validation.preflight.checks import INSPECTION
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError
 
@@ -96,13 +97,14 @@ class JoinChecker:
         for node_id, claim in claims.items():
             old = previous_claims.get(node_id)
             if old is None or old.cluster != claim.cluster:
-                if findings.reviewed.pop(node_id, "") == claim.cluster:
-                    continue
-                self._due_at[node_id] = 0.0
+                if findings.reviewed.pop(node_id, "") != claim.cluster:
+                    self._due_at[node_id] = 0.0
             elif old.role is claim.role:
                 continue
             if claim.role is NodeRole.CONTROL_PLANE:
                 changed_control_planes.add(claim.cluster)
+        existing_clusters = {claim.cluster for claim in previous_claims.values()}
+        changed_control_planes &= existing_clusters - findings.unchecked_firewalls
         for node_id, claim in claims.items():
             is_affected = claim.cluster in changed_control_planes and claim.role is NodeRole.CONTROL_PLANE
             if is_affected and node_id not in self._due_at:
@@ -122,6 +124,8 @@ class JoinChecker:
         if result.inspection is None or result.target.cluster is None:
             return
         errors = tuple(item for item in result.findings if item.is_error and item.check not in _IGNORED_CHECKS)
+        if not errors and result.target.only_ports and any(item.check == INSPECTION for item in result.findings):
+            return  # the firewall may not have been read
         failed_before = self._failed_checks.pop(node.id, set())
         if not errors:
             self._stop_checking(node.id)

@@ -91,9 +91,10 @@ class NodeLabeler:
     async def run_preflight(self, relabeling: Relabeling) -> tuple[Finding, ...]:
         """Run the preflight checks on the nodes that would join a cluster, or change their role or runtime."""
         findings: list[Finding] = []
+        blocked: list[Finding] = []
         for change in relabeling.changes:
             if _is_control_plane(change.new) and not _is_control_plane(change.old):
-                findings += await preflight.check_control_plane_firewalls(
+                blocked += await preflight.check_control_plane_firewalls(
                     self._deps, change.cluster, change.fleet, [change.node.id]
                 )
             if change.new is None or (change.old is not None and not _changes_runtime(change)):
@@ -111,7 +112,8 @@ class NodeLabeler:
             images = await run_planner(state, list, check_planned_images(state, self._deps.images.inventory))
             findings += (item for item in images if item.node == change.node.name)
             findings += select_findings(result.findings, NEW_RUNTIME_CHECKS) if change.old else result.findings
-        return tuple(dict.fromkeys(findings))
+        reported = {(finding.node, finding.check) for finding in findings}
+        return (*findings, *(finding for finding in blocked if (finding.node, finding.check) not in reported))
 
     async def inspect_impact(self, relabeling: Relabeling, timeout_seconds: float) -> NodeImpact:
         """Return the volumes and pods that the node strands if it leaves its cluster."""
@@ -144,6 +146,8 @@ class NodeLabeler:
         )
         _check_pin(preview, request.pin)
         skipped = preflight.describe_skipped_errors(findings, request.skip_checks)
+        for change in preview.changes:
+            self._deps.join_findings.record_skipped_checks(change.cluster.name, request.skip_checks)
 
         def store_labels(repositories: Repositories) -> Relabeling:
             result = _plan_change(repositories, name, request, connected)

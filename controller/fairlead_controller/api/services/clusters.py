@@ -101,6 +101,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         impacts = (*impacts, *review.impacts)
         releases = await review_releases(self._deps, plan, is_accepting=True)
         deletions = await run_planner(plan.state, _list_data_deletions, plan)
+        self._deps.join_findings.record_skipped_checks(plan.cluster, skipped)
         final_acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         accepted = await mutations.commit_change(
             self._deps, lambda repositories: final_acceptor.accept_revision(repositories, plan), self._notify

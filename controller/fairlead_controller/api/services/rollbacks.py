@@ -59,6 +59,7 @@ class RollbackService(rollbacks_pb2_grpc.RollbackServiceServicer):
         if request.validate_only:
             return rollbacks_pb2.UndoRolloutResponse(preview=preview)
         preflight.require_checks_passed(name, findings, skipped)
+        deps.join_findings.record_skipped_checks(name, skipped)
         acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         store = partial(_store_rollback, acceptor=acceptor, plan=plan, target_revision=number)
         operation = await load_operation_message(deps, await acceptor.submit(deps, store))

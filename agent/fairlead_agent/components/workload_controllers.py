@@ -1,0 +1,59 @@
+"""Detects when kube-controller-manager has started to update the status of workloads.
+
+After a restore, or after all control plane nodes were down, each workload keeps its old status until a new leader has
+started its controllers. The leader's Lease shows this. A renewal between two reads also counts, so that the result does
+not depend on the leader's clock.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Mapping
+from datetime import datetime
+from typing import Any
+
+from fairlead_agent.components.http_calls import Client
+
+LEASE_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+SETTLE_SECONDS = 10
+"""How long a new leader needs to start its controllers and update the workloads."""
+RECENT_RENEWAL_SECONDS = 10
+MAX_WAIT_SECONDS = 120
+"""A flag can select another Lease. A failed kube-controller-manager is reported as a component."""
+
+
+class WorkloadControllers:
+    """Waits once for a leader. Create a new instance when the cluster's data may have been replaced."""
+
+    def __init__(self, apiserver: Client, monotonic: Callable[[], float] = time.monotonic) -> None:
+        self._apiserver = apiserver
+        self._monotonic = monotonic
+        self._has_started = False
+        self._last_renewal = ""
+        self._deadline: float | None = None
+
+    async def have_started(self) -> bool:
+        """Return whether the status of workloads can be trusted."""
+        if self._has_started:
+            return True
+        if self._deadline is None:
+            self._deadline = self._monotonic() + MAX_WAIT_SECONDS
+        status, body = await self._apiserver.request("GET", LEASE_PATH, None, "application/json")
+        if status == 200:
+            lease = json.loads(body)["spec"]
+            self._has_started |= is_leader_working(lease, self._last_renewal, time.time())
+            self._last_renewal = lease.get("renewTime") or ""
+        self._has_started |= status == 404 or self._monotonic() >= self._deadline
+        return self._has_started
+
+
+def is_leader_working(lease: Mapping[str, Any], previous_renewal: str, now: float) -> bool:
+    """Return whether the spec of a Lease has a running holder that has had time to start."""
+    if not all(lease.get(key) for key in ("holderIdentity", "acquireTime", "renewTime")):
+        return False
+    acquired_at = datetime.fromisoformat(lease["acquireTime"]).timestamp()
+    renewed_at = datetime.fromisoformat(lease["renewTime"]).timestamp()
+    is_renewed = abs(now - renewed_at) <= RECENT_RENEWAL_SECONDS or previous_renewal not in ("", lease["renewTime"])
+    is_first_leader = not lease.get("leaseTransitions")  # a new cluster has no outdated status
+    return is_renewed and (is_first_leader or renewed_at - acquired_at >= SETTLE_SECONDS)
