@@ -7,12 +7,15 @@ import re
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
 from fairlead_testing.lab.lost_server import can_take_over, format_takeover
 from fairlead_testing.lab.systemd_servers import cut_power, enable_ufw, get_server_address, power_on, run_on_server
-from fairlead_testing.soak.application import CLAIM, format_image
+from fairlead_testing.soak.application import CLAIM, build_image, format_image
 from fairlead_testing.soak.checks import assert_cluster_is_settled
 from fairlead_testing.soak.cluster import CLUSTER, LAB, Soak
 from fairlead_testing.soak.history import Check, KnownFault, Probe, Problem
 from fairlead_testing.soak.step import Step
 from fairlead_testing.soak.steps.faults import NODE_LOSS_LIMITS, SLOW_FAILOVER
+
+UNUSED_VERSION = 0
+"""No pod runs this version of the site, so no node has all of its layers."""
 
 
 def replace_running_node(soak: Soak) -> None:
@@ -45,8 +48,9 @@ def take_over(soak: Soak) -> None:
         soak.move_volume(lost)
     soak.place_site_replica(lost)
     backed_up = soak.back_up_volume()
-    unused_image = f"{format_image(soak.model.site_version)}-unused"
-    soak.push_image(f"{format_image(soak.model.site_version)} --as {unused_image}")
+    unused_image = format_image(UNUSED_VERSION)
+    build_image(soak.user.home / "unused-site", UNUSED_VERSION)
+    soak.push_image(unused_image)
     soak.wait_for("the survivors store the controller's backup", lambda: all(map(can_take_over, survivors)))
     soak.user.run(format_takeover(survivor), 1)
     run_on_server(survivor, "test ! -e /var/lib/fairlead-controller")
