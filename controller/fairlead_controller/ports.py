@@ -74,7 +74,7 @@ class Sessions(Protocol):
         ...
 
     def get_silent_ids(self) -> frozenset[str]:
-        """Return the IDs of the slow nodes that have missed three heartbeats, but still count as connected."""
+        """Return the IDs of the connected nodes whose health is unknown. See `Fleet.silent`."""
         ...
 
     def is_slow(self, node_id: str) -> bool:

@@ -26,6 +26,7 @@ import structlog
 from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.dispatch.agent_updates import AgentEvent, ObservationChange, write_updates
 from fairlead_controller.dispatch.batches import is_outage
+from fairlead_controller.dispatch.returning_nodes import ReturningNodes
 from fairlead_controller.events import CauseTracker
 from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.invalidation import can_discard_on_retry
@@ -88,6 +89,7 @@ class ObservationCache:
         self._flush_lock = asyncio.Lock()
         self._background = BackgroundTasks()
         self._is_flushing = False
+        self.returning = ReturningNodes()
         self.wake: Callable[[str], None] = lambda cluster: None
 
     async def load(self) -> None:
@@ -122,6 +124,8 @@ class ObservationCache:
             return
         for observation in observations:
             self._add_observation(node_id, observation)
+        self.returning.record_report(node_id)
+        self._remove_unwritten(node_id, ())  # the report may have changed nothing
 
     def add_event(self, node_id: str, kind: str, component: str, message: str) -> None:
         """Queue an event that an agent reported for the event log."""
@@ -219,9 +223,11 @@ class ObservationCache:
                 del unwritten[observation.identity]
         if not unwritten:
             self._unwritten.pop(node_id, None)
+            self.returning.record_write(node_id)
 
     async def close(self) -> None:
         """Stop the background writer and write the remaining updates."""
+        self.returning.close()
         with suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_TIMEOUT_SECONDS):
                 await self._background.wait_idle()

@@ -128,7 +128,7 @@ class SessionRegistry:
         return self._slow.get_ids()
 
     def get_silent_ids(self) -> frozenset[str]:
-        return self._presence.get_silent_ids()
+        return self._presence.get_silent_ids() | self._observations.returning.get_ids()
 
     def is_slow(self, node_id: str) -> bool:
         """Return whether the node is overloaded or sends its heartbeats late."""
@@ -204,12 +204,13 @@ class SessionRegistry:
             partial(self.seeds.get_image_sources, handshake.node),
             self._send_slots,
         )
+        notify = partial(self._notify_clusters, handshake.clusters)
+        if not self._presence.is_present(node_id) and self._observations.get_for_node(node_id):
+            self._observations.returning.add(node_id, session.heartbeat * self._settings.missed, notify)
         self._register_session(session)
         self.on_message(session)
         self.seeds.on_session_started(handshake.node)
-        self._feed.publish("events")
-        for cluster in sorted(handshake.clusters):
-            self.wake(cluster)
+        notify()
         return session
 
     def detach(self, session: Session) -> None:
@@ -370,14 +371,13 @@ class SessionRegistry:
 
     async def _update_facts(self, node_id: str, facts: Facts) -> None:
         """Store a node's new host facts and wake the affected clusters."""
-        clusters = await self._facts_batcher.submit((node_id, facts))
-        self._feed.publish("events")
-        for cluster in sorted(clusters):
-            self.wake(cluster)
+        self._notify_clusters(await self._facts_batcher.submit((node_id, facts)))
 
     async def _report_loss(self, node_id: str) -> None:
         """Record that a node is unreachable and wake its cluster."""
-        clusters = await self._loss_batcher.submit(node_id)
+        self._notify_clusters(await self._loss_batcher.submit(node_id))
+
+    def _notify_clusters(self, clusters: Iterable[str]) -> None:
         self._feed.publish("events")
         for cluster in sorted(clusters):
             self.wake(cluster)

@@ -129,7 +129,8 @@ class Fleet:
     `unconfirmed` is set after a database restore. Nothing may be started on any node until an admin confirms it.
     `observed_only` nodes are connected, but nothing may be started on them because their agents have newer state than
     the restored database. `slow` nodes were recently overloaded or late, so operations wait longer for them.
-    `silent` nodes are slow nodes that have missed three heartbeats. They stay reachable, but their health is unknown.
+    `silent` nodes are reachable, but their health is unknown. They are slow and have missed three heartbeats, or they
+    have just reconnected and not reported yet.
     """
 
     nodes: tuple[Node, ...] = ()

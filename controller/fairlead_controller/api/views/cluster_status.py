@@ -141,6 +141,9 @@ class ClusterView:
             return clusters_pb2.CLUSTER_STATE_CHANGING
         if not has_components or self.assessment.concerns:
             return clusters_pb2.CLUSTER_STATE_DEGRADED
+        fleet = self.state.fleet
+        if fleet.silent and any(claim.node_id in fleet.silent for claim in fleet.list_claims(self.state.cluster.name)):
+            return clusters_pb2.CLUSTER_STATE_CHANGING
         # A rolling update can run without an operation, for example after a restore to another Kubernetes version.
         if compute_cluster_diff(self.state).has_replacements:
             return clusters_pb2.CLUSTER_STATE_CHANGING

@@ -73,7 +73,7 @@ class _ClusterStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ClusterS
     CLUSTER_STATE_UNSPECIFIED: _ClusterState.ValueType  # 0
     """Default value. This value is unused."""
     CLUSTER_STATE_CHANGING: _ClusterState.ValueType  # 1
-    """A change is in progress: the plan has moves that are not complete."""
+    """A change is in progress, or a connected node has not reported its current status."""
     CLUSTER_STATE_READY: _ClusterState.ValueType  # 2
     """The cluster matches its spec, all components are healthy, pods work, and there are no concerns."""
     CLUSTER_STATE_DEGRADED: _ClusterState.ValueType  # 3
@@ -87,7 +87,7 @@ class ClusterState(_ClusterState, metaclass=_ClusterStateEnumTypeWrapper):
 CLUSTER_STATE_UNSPECIFIED: ClusterState.ValueType  # 0
 """Default value. This value is unused."""
 CLUSTER_STATE_CHANGING: ClusterState.ValueType  # 1
-"""A change is in progress: the plan has moves that are not complete."""
+"""A change is in progress, or a connected node has not reported its current status."""
 CLUSTER_STATE_READY: ClusterState.ValueType  # 2
 """The cluster matches its spec, all components are healthy, pods work, and there are no concerns."""
 CLUSTER_STATE_DEGRADED: ClusterState.ValueType  # 3

@@ -1,0 +1,36 @@
+"""A node's reports from before an outage do not make its cluster ready."""
+
+import pytest
+
+from fairlead.api.v1 import clusters_pb2
+from fairlead_testing.controller.api_server import run_responsive_agent, wait_on_feed
+from fairlead_testing.controller.cluster_client import SPEC, AdminClient
+from fairlead_testing.controller.fake_agent import report_all_healthy
+from fairlead_wire.protocol.assignment import Observation, Subject
+from fairlead_wire.protocol.task import TaskState
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+async def test_cluster_is_not_ready_before_a_returning_node_has_reported(server, admin, has_failed):
+    anna = AdminClient(admin)
+    sessions = server.dispatch.sessions
+
+    async def read_state():
+        return (await anna.clusters.GetCluster(clusters_pb2.GetClusterRequest(name="clusters/lab"))).cluster.state
+
+    async with run_responsive_agent(server, "lab-1") as agent:
+        await anna.apply_and_wait(SPEC)
+    sessions._presence.forget("id-lab-1")  # as after three missed heartbeats
+    assert await read_state() == clusters_pb2.CLUSTER_STATE_DEGRADED
+
+    async with agent.session() as session:
+        await session.hello(agent.facts)
+        assert await read_state() == clusters_pb2.CLUSTER_STATE_CHANGING
+        if has_failed:
+            task = agent.assigned.tasks[0]
+            await session.observe(Observation(Subject.TASK, task.component, task.hash, TaskState.UNHEALTHY))
+        else:
+            await session.observe(*report_all_healthy(agent.assigned))
+        await wait_on_feed(server.feed, "events", lambda: not sessions.get_silent_ids())
+        expected = clusters_pb2.CLUSTER_STATE_DEGRADED if has_failed else clusters_pb2.CLUSTER_STATE_READY
+        assert await read_state() == expected
