@@ -89,7 +89,7 @@ class ObservationCache:
         self._flush_lock = asyncio.Lock()
         self._background = BackgroundTasks()
         self._is_flushing = False
-        self.returning = ReturningNodes()
+        self.returning = ReturningNodes(self._unwritten.__contains__)
         self.wake: Callable[[str], None] = lambda cluster: None
 
     async def load(self) -> None:
@@ -122,10 +122,10 @@ class ObservationCache:
         """Accept observations from a session in order, unless the node has a newer session."""
         if epoch < self._epochs.get(node_id, 0):
             return
-        for observation in observations:
+        reported = tuple(observations)
+        for observation in reported:
             self._add_observation(node_id, observation)
-        self.returning.record_report(node_id)
-        self._remove_unwritten(node_id, ())  # the report may have changed nothing
+        self.returning.record_progress(node_id, reported)
 
     def add_event(self, node_id: str, kind: str, component: str, message: str) -> None:
         """Queue an event that an agent reported for the event log."""
@@ -140,6 +140,7 @@ class ObservationCache:
         self._forgotten_ids.add(node_id)
         self._pending = deque(update for update in self._pending if update.node_id != node_id)
         self._causes.forget(node_id)
+        self.returning.record_progress(node_id)
 
     def forget_subjects(self, node_id: str, identities: frozenset[Identity]) -> None:
         """Discard the outdated status reports of the items, such as containers, that a node will run again.
@@ -223,7 +224,7 @@ class ObservationCache:
                 del unwritten[observation.identity]
         if not unwritten:
             self._unwritten.pop(node_id, None)
-            self.returning.record_write(node_id)
+            self.returning.record_progress(node_id)
 
     async def close(self) -> None:
         """Stop the background writer and write the remaining updates."""

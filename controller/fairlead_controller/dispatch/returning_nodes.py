@@ -1,44 +1,51 @@
 """Tracks the nodes that have reconnected, but whose stored observations are still from before their outage.
 
-A node *returns* with its session, *reports* with its first batch of observations, and is current once that batch is
-written. An agent with nothing to report sends no batch, so a timeout also ends the state.
+A returning node is current once it has reported each of its components again, and those reports are written. A
+component can also have been removed, so the wait for reports has a timeout. The wait for the write has none.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
+from fairlead_wire.protocol.assignment import Observation, Subject
+from fairlead_wire.protocol.task import TaskState
 
-@dataclass
+
+@dataclass(frozen=True)
 class _Return:
+    unreported: set[str]
     timer: asyncio.TimerHandle
     on_current: Callable[[], None]
-    has_reported: bool = False
 
 
 class ReturningNodes:
     """The nodes whose health is unknown, although they are connected again."""
 
-    def __init__(self) -> None:
+    def __init__(self, has_unwritten: Callable[[str], bool]) -> None:
+        self._has_unwritten = has_unwritten
         self._returns: dict[str, _Return] = {}
 
-    def add(self, node_id: str, timeout: float, on_current: Callable[[], None]) -> None:
+    def add(self, node_id: str, stored: Iterable[Observation], timeout: float, on_current: Callable[[], None]) -> None:
         """Record that a node has reconnected. `on_current` is called when its observations count again."""
-        self._finish(node_id)
-        timer = asyncio.get_running_loop().call_later(timeout, self._finish, node_id)
-        self._returns[node_id] = _Return(timer, on_current)
+        if previous := self._returns.pop(node_id, None):
+            previous.timer.cancel()
+        if healthy := {
+            item.name for item in stored if item.subject is Subject.TASK and item.state is TaskState.HEALTHY
+        }:
+            timer = asyncio.get_running_loop().call_later(timeout, self._expire, node_id)
+            self._returns[node_id] = _Return(healthy, timer, on_current)
 
-    def record_report(self, node_id: str) -> None:
-        """Record that a node has sent observations."""
-        if node_id in self._returns:
-            self._returns[node_id].has_reported = True
-
-    def record_write(self, node_id: str) -> None:
-        """Record that all observations that a node has sent are visible."""
-        if node_id in self._returns and self._returns[node_id].has_reported:
-            self._finish(node_id)
+    def record_progress(self, node_id: str, reported: Sequence[Observation] = ()) -> None:
+        """Record that a node has sent observations, or that some of its observations were written."""
+        if (returning := self._returns.get(node_id)) is None:
+            return
+        returning.unreported.difference_update(item.name for item in reported if item.subject is Subject.TASK)
+        if not returning.unreported and not self._has_unwritten(node_id):
+            self._returns.pop(node_id).timer.cancel()
+            returning.on_current()
 
     def get_ids(self) -> frozenset[str]:
         """Return the IDs of the nodes whose observations are outdated."""
@@ -49,7 +56,6 @@ class ReturningNodes:
         while self._returns:
             self._returns.popitem()[1].timer.cancel()
 
-    def _finish(self, node_id: str) -> None:
-        if finished := self._returns.pop(node_id, None):
-            finished.timer.cancel()
-            finished.on_current()
+    def _expire(self, node_id: str) -> None:
+        self._returns[node_id].unreported.clear()
+        self.record_progress(node_id)

@@ -205,8 +205,9 @@ class SessionRegistry:
             self._send_slots,
         )
         notify = partial(self._notify_clusters, handshake.clusters)
-        if not self._presence.is_present(node_id) and self._observations.get_for_node(node_id):
-            self._observations.returning.add(node_id, session.heartbeat * self._settings.missed, notify)
+        if not self._presence.is_present(node_id):
+            stored = self._observations.get_for_node(node_id).values()
+            self._observations.returning.add(node_id, stored, session.heartbeat * self._settings.missed, notify)
         self._register_session(session)
         self.on_message(session)
         self.seeds.on_session_started(handshake.node)

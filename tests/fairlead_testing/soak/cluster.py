@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
@@ -182,10 +183,17 @@ class Soak:
         pods = self.workload.request_api("GET", f"/api/v1/namespaces/default/pods?labelSelector=app={app}")["items"]
         return {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods if is_ready(pod)}
 
-    def check_leaks(self, ignored_source: str = "") -> list[Problem]:
-        """Return a problem if packets for Services or pods have left a server since the previous call."""
+    def check_leaks(self, ignored: tuple[str, ...] = ()) -> list[Problem]:
+        """Return a problem if packets for Services or pods have left a server since the previous call.
+
+        Packets from or to the `ignored` addresses and CIDRs do not count.
+        """
+
+        def is_ignored(address: str) -> bool:
+            return any(ip_address(address) in ip_network(network) for network in ignored)
+
         before, self._leaks = self._leaks, count_leaked_packets(LAB, CLUSTER_CIDRS)
-        leaked = {pair: count for pair, count in (self._leaks - before).items() if pair[0] != ignored_source}
+        leaked = {pair: count for pair, count in (self._leaks - before).items() if not any(map(is_ignored, pair))}
         return [Problem(Check.LEAKED_PACKETS, f"these packets left their server: {leaked}")] if leaked else []
 
     def find_volume_node(self) -> str:

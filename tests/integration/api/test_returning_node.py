@@ -1,5 +1,8 @@
 """A node's reports from before an outage do not make its cluster ready."""
 
+from dataclasses import replace
+from functools import partial
+
 import pytest
 
 from fairlead.api.v1 import clusters_pb2
@@ -26,11 +29,15 @@ async def test_cluster_is_not_ready_before_a_returning_node_has_reported(server,
     async with agent.session() as session:
         await session.hello(agent.facts)
         assert await read_state() == clusters_pb2.CLUSTER_STATE_CHANGING
-        if has_failed:
-            task = agent.assigned.tasks[0]
-            await session.observe(Observation(Subject.TASK, task.component, task.hash, TaskState.UNHEALTHY))
-        else:
-            await session.observe(*report_all_healthy(agent.assigned))
+        observations = list(report_all_healthy(agent.assigned))
+        [etcd] = [item for item in observations if item.identity == (Subject.TASK, "etcd")]
+        observations.remove(etcd)
+        await session.observe(*observations, Observation(Subject.ORPHAN, "marker", "", TaskState.HEALTHY))
+        stored = partial(server.dispatch.observations.get_for_node, "id-lab-1")
+        await wait_on_feed(server.feed, "events", lambda: (Subject.ORPHAN, "marker") in stored())
+        assert await read_state() == clusters_pb2.CLUSTER_STATE_CHANGING
+
+        await session.observe(replace(etcd, state=TaskState.UNHEALTHY) if has_failed else etcd)
         await wait_on_feed(server.feed, "events", lambda: not sessions.get_silent_ids())
         expected = clusters_pb2.CLUSTER_STATE_DEGRADED if has_failed else clusters_pb2.CLUSTER_STATE_READY
         assert await read_state() == expected

@@ -57,7 +57,7 @@ def check_etcd_health(state: ClusterState, node_ids: Collection[str]) -> None:
     """
     healthy = quorum.get_healthy_member_ids(state)
     unhealthy = [state.fleet.get_node(node_id) for node_id in quorum.get_member_ids(state) - healthy]
-    if unhealthy and not healthy.isdisjoint(node_ids):
+    if unhealthy and not quorum.get_reported_healthy_ids(state).isdisjoint(node_ids):
         raise Refused(
             f"Cannot reboot a control plane node of cluster {state.cluster.name}: the etcd member on "
             f"{_join_names(unhealthy)} is not healthy.",

@@ -62,6 +62,8 @@ def find_outages(state: ClusterState, operations: Sequence[Operation]) -> tuple[
     if not claims:
         return ()
     has_quorum = state.cluster.phase is ClusterPhase.DELETING or bool(quorum.get_healthy_member_ids(state))
+    if not has_quorum and quorum.get_reported_healthy_ids(state):
+        return ()  # the health of the members is unknown until they report
     return tuple(
         Outage(node, claim, has_quorum)
         for claim in claims

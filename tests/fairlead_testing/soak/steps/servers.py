@@ -31,11 +31,12 @@ def replace_running_node(soak: Soak) -> None:
     soak.move_volume(new)
     soak.swap_member(old, new)
     soak.workload.history.problems += soak.check_leaks()
+    old_pods = soak.workload.request_api("GET", f"/api/v1/nodes/{old}")["spec"]["podCIDR"]
     soak.user.run(f"{command} --yes {old}")
     assert_cluster_is_settled(soak)
     soak.reinstall_server(old)
-    # A removed server has no leak guard, and its kernel still tries to close the API server's connections.
-    soak.workload.history.problems += soak.check_leaks(ignored_source=get_server_address(LAB, old))
+    # A removed server has no leak guard, and its kernel still handles the last packets of its connections.
+    soak.workload.history.problems += soak.check_leaks(ignored=(get_server_address(LAB, old), old_pods))
     soak.user.run(f"fairlead kubeconfig {CLUSTER} --merge")
 
 

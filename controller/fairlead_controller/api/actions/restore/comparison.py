@@ -22,7 +22,7 @@ from fairlead_controller.plan.operations.restore.restore_members import (
 )
 from fairlead_controller.plan.operations.restore.restore_versions import get_data_version, is_newer_minor
 from fairlead_controller.plan.operations.restore.volumes import add_directories, copy_live_volumes
-from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
+from fairlead_controller.plan.placement.quorum import get_reported_healthy_ids
 from fairlead_controller.reconcile.restored_objects import list_volume_directories
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused
@@ -58,7 +58,7 @@ async def add_reconciliation(deps: ApiDependencies, planned: PlannedRestore, pru
     volumes, listed_at = tuple[str, ...](), 0.0
     if previous and previous.is_running and previous.restore.reconciliation:
         volumes = previous.restore.reconciliation.volumes
-    if get_healthy_member_ids(state) and not volumes:
+    if get_reported_healthy_ids(state) and not volumes:
         with suppress(FairleadError):  # the directories on the nodes stand in for the list
             volumes = tuple(copy_live_volumes(await list_objects(deps, state.cluster.name, "persistentvolumes")))
             listed_at = deps.clock.now()
@@ -100,7 +100,7 @@ async def compare_with_cluster(
     if record.kubernetes_version and is_newer_minor(record.kubernetes_version, running):
         reason = f"The etcd of Kubernetes {running} cannot read a snapshot of {record.kubernetes_version}."
         return restores_pb2.RestoreChanges(unavailable_reason=reason), _UNCHECKED
-    healthy_ids = get_healthy_member_ids(state)
+    healthy_ids = get_reported_healthy_ids(state)
     nodes = [node for node in list_survivors(state) if Capability.SNAPSHOT_VERIFICATION in node.facts.capabilities]
     if not nodes:
         return restores_pb2.RestoreChanges(
