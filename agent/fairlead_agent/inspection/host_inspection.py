@@ -38,6 +38,7 @@ from fairlead_wire.protocol.inspection import (
     CGROUP_CONTROLLERS,
     CONTAINERD_DIRECTORY,
     ETCD_DIRECTORY,
+    FIREWALL_STEP,
     KUBELET_DIRECTORY,
     Disk,
     EngineDetails,
@@ -207,7 +208,7 @@ class HostInspection:
         self, steps: StepRunner, request: InspectHost
     ) -> tuple[tuple[Stopped, ...], SyncLatency]:
         """Test the firewall and then measure etcd's disk latency. A busy CPU would make the disk look slow."""
-        stopped = await steps.run_step("firewall rules", self._find_blocked_packets(request), ())
+        stopped = await steps.run_step(FIREWALL_STEP, self._find_blocked_packets(request), ())
         return stopped, await steps.run_step(
             "etcd disk latency", asyncio.to_thread(self._measure_etcd_latency), SyncLatency()
         )

@@ -1,15 +1,16 @@
 """Tracks the nodes that have reconnected, but whose stored observations are still from before their outage.
 
-A returning node is current once it has reported each of its components again, and those reports are written. A
-component can also have been removed, so the wait for reports has a timeout. The wait for the write has none.
+A returning node is current once it has reported each of its components again, and those reports are written. The
+wait for the reports has a timeout. The wait for the write has none.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from fairlead_controller.model.cluster_state import NodeObservations
 from fairlead_wire.protocol.assignment import Observation, Subject
 from fairlead_wire.protocol.task import TaskState
 
@@ -28,13 +29,11 @@ class ReturningNodes:
         self._has_unwritten = has_unwritten
         self._returns: dict[str, _Return] = {}
 
-    def add(self, node_id: str, stored: Iterable[Observation], timeout: float, on_current: Callable[[], None]) -> None:
+    def add(self, node_id: str, stored: NodeObservations, timeout: float, on_current: Callable[[], None]) -> None:
         """Record that a node has reconnected. `on_current` is called when its observations count again."""
         if previous := self._returns.pop(node_id, None):
             previous.timer.cancel()
-        if healthy := {
-            item.name for item in stored if item.subject is Subject.TASK and item.state is TaskState.HEALTHY
-        }:
+        if healthy := _list_healthy_components(stored):
             timer = asyncio.get_running_loop().call_later(timeout, self._expire, node_id)
             self._returns[node_id] = _Return(healthy, timer, on_current)
 
@@ -59,3 +58,13 @@ class ReturningNodes:
     def _expire(self, node_id: str) -> None:
         self._returns[node_id].unreported.clear()
         self.record_progress(node_id)
+
+
+def _list_healthy_components(stored: NodeObservations) -> set[str]:
+    """Return the components that were healthy. A removed component keeps its last report, so it is omitted."""
+    healthy = (item for item in stored.values() if item.subject is Subject.TASK and item.state is TaskState.HEALTHY)
+    return {item.name for item in healthy if not _was_removed(item, stored.get((Subject.REMOVAL, item.name)))}
+
+
+def _was_removed(task: Observation, removal: Observation | None) -> bool:
+    return removal is not None and removal.observed_ms >= task.observed_ms

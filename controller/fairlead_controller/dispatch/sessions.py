@@ -206,7 +206,7 @@ class SessionRegistry:
         )
         notify = partial(self._notify_clusters, handshake.clusters)
         if not self._presence.is_present(node_id):
-            stored = self._observations.get_for_node(node_id).values()
+            stored = self._observations.get_for_node(node_id)
             self._observations.returning.add(node_id, stored, session.heartbeat * self._settings.missed, notify)
         self._register_session(session)
         self.on_message(session)

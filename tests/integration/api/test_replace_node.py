@@ -141,9 +141,9 @@ async def test_status_reports_the_firewall_of_an_automatically_promoted_worker()
         await anna.nodes.ForgetNode(nodes_pb2.ForgetNodeRequest(name="nodes/lab-3"))
         await wait_on_feed(server.feed, "events", partial(has_no_worker, server))
         assert await list_warned_nodes() == ["lab-4"]
-        worker.inspection = Inspection(worker.facts, gaps=("firewall: timed out",))
+        worker.inspection = Inspection(worker.facts, gaps=("firewall rules: timed out",))
         assert await list_warned_nodes() == ["lab-4"]
-        worker.inspection = Inspection(worker.facts, ip_forward=False)  # other checks do not apply to a member
+        worker.inspection = Inspection(worker.facts, ip_forward=False, gaps=("DNS: timed out",))  # both are unrelated
         assert await list_warned_nodes() == []
 
 

@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 from fairlead.api.v1 import clusters_pb2
+from fairlead_controller.dispatch.returning_nodes import ReturningNodes
 from fairlead_testing.controller.api_server import run_responsive_agent, wait_on_feed
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fake_agent import report_all_healthy
@@ -41,3 +42,13 @@ async def test_cluster_is_not_ready_before_a_returning_node_has_reported(server,
         await wait_on_feed(server.feed, "events", lambda: not sessions.get_silent_ids())
         expected = clusters_pb2.CLUSTER_STATE_DEGRADED if has_failed else clusters_pb2.CLUSTER_STATE_READY
         assert await read_state() == expected
+
+
+async def test_removed_component_is_not_awaited():
+    etcd = Observation(Subject.TASK, "etcd", "a", TaskState.HEALTHY, observed_ms=2)
+    for removed_at, is_awaited in ((1, True), (3, False)):
+        removal = Observation(Subject.REMOVAL, "etcd", "a", TaskState.REMOVED, observed_ms=removed_at)
+        returning = ReturningNodes(lambda _: False)
+        returning.add("id", {item.identity: item for item in (etcd, removal)}, 60, lambda: None)
+        assert bool(returning.get_ids()) == is_awaited
+        returning.close()

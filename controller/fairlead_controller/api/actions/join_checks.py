@@ -31,9 +31,9 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Claim, Fleet, NodeRole
 from fairlead_controller.model.preflight import Finding
-from fairlead_controller.plan.validation.preflight.checks import INSPECTION
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.protocol.inspection import FIREWALL_STEP
 
 ROUND_SECONDS = 5.0
 CONFIRM_SECONDS = 15.0
@@ -124,8 +124,9 @@ class JoinChecker:
         if result.inspection is None or result.target.cluster is None:
             return
         errors = tuple(item for item in result.findings if item.is_error and item.check not in _IGNORED_CHECKS)
-        if not errors and result.target.only_ports and any(item.check == INSPECTION for item in result.findings):
-            return  # the firewall may not have been read
+        is_firewall_unknown = any(gap.startswith(FIREWALL_STEP) for gap in result.inspection.inspection.gaps)
+        if not errors and result.target.only_ports and is_firewall_unknown:
+            return
         failed_before = self._failed_checks.pop(node.id, set())
         if not errors:
             self._stop_checking(node.id)

@@ -55,9 +55,10 @@ def check_etcd_health(state: ClusterState, node_ids: Collection[str]) -> None:
 
     An unhealthy member may be rebooted on its own, because that can be the fix.
     """
-    healthy = quorum.get_healthy_member_ids(state)
-    unhealthy = [state.fleet.get_node(node_id) for node_id in quorum.get_member_ids(state) - healthy]
-    if unhealthy and not quorum.get_reported_healthy_ids(state).isdisjoint(node_ids):
+    unhealthy_ids = quorum.get_member_ids(state) - quorum.get_healthy_member_ids(state)
+    running_target_ids = quorum.get_reported_healthy_ids(state).intersection(node_ids)
+    if any(unhealthy_ids - {node_id} for node_id in running_target_ids):
+        unhealthy = [state.fleet.get_node(node_id) for node_id in unhealthy_ids]
         raise Refused(
             f"Cannot reboot a control plane node of cluster {state.cluster.name}: the etcd member on "
             f"{_join_names(unhealthy)} is not healthy.",

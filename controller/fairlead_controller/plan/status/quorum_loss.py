@@ -122,12 +122,10 @@ def _get_member_health(state: ClusterState) -> MemberHealth:
         name: _get_etcd_status(state, node_id) for name, node_id in voters.items() if node_id in state.fleet.reachable
     }
     unhealthy = {name: status.at / 1000 for name, status in statuses.items() if status.state is TaskState.UNHEALTHY}
-    has_silent_member = not state.fleet.silent.isdisjoint(voters.values())
-    may_have_quorum = has_silent_member or any(status.is_settled for status in statuses.values())
     return MemberHealth(
         tuple(voters),
         tuple(name for name in voters if name not in statuses),
-        {} if may_have_quorum else unhealthy,
+        {} if any(status.is_settled for status in statuses.values()) else unhealthy,
     )
 
 
