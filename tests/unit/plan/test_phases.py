@@ -8,11 +8,13 @@ import pytest
 
 from fairlead_controller.model.backups.snapshot import SnapshotKind, Verification
 from fairlead_controller.plan.desired.components.api_proxy import CONFIG_PATH
+from fairlead_controller.plan.operations.reboot import check_etcd_health
 from fairlead_controller.plan.operations.restore import progress, restore_requests
 from fairlead_controller.plan.operations.restore.advance import plan_phase
 from fairlead_controller.plan.operations.restore.lost_nodes import plan_cleanup
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.placement.nodes import place_nodes
+from fairlead_controller.plan.placement.quorum import get_member_ids
 from fairlead_testing.planner.restore_world import NOW, RECORD, build_capable_node, build_restore_world
 from fairlead_testing.planner.world import build_node
 from fairlead_wire.errors import Refused
@@ -347,6 +349,15 @@ def test_recovery_is_refused_while_healthy_members_are_only_silent():
     state = build_restore_world().snapshot()
     silent = replace(state, fleet=replace(state.fleet, silent=state.fleet.reachable))
     assert find_refusal(restore_requests.plan_recovery, silent, 0, "op-1", NOW) == Reason.QUORUM_AVAILABLE
+
+
+def test_silent_member_may_reboot_only_while_the_others_are_healthy():
+    state = build_restore_world().snapshot()
+    target, other, *_ = sorted(get_member_ids(state))
+    alone = replace(state.fleet, silent=frozenset({target}))
+    check_etcd_health(replace(state, fleet=alone), [target])
+    with_failure = replace(state, fleet=replace(alone, reachable=alone.reachable - {other}))
+    assert find_refusal(check_etcd_health, with_failure, [target]) == Reason.MEMBER_UNHEALTHY
 
 
 def test_requests_are_refused_in_the_wrong_state():
