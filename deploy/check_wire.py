@@ -17,11 +17,11 @@ ALLOWLIST = "wire_changes.txt"
 
 
 def main(proto: Path = PROTO) -> int:
-    results = [check_release(proto, path.parent) for path in sorted(RELEASES.glob("*/proto"))]
+    results = [check_fairlead_release(proto, path.parent) for path in sorted(RELEASES.glob("*/proto"))]
     return 0 if results and all(results) else 1
 
 
-def check_release(proto: Path, release: Path) -> bool:
+def check_fairlead_release(proto: Path, release: Path) -> bool:
     """Print unexpected findings and stale allowlist entries for one release. Return whether there are none."""
     allowlist = release / ALLOWLIST
     lines = allowlist.read_text(encoding="utf-8").splitlines() if allowlist.exists() else []

@@ -91,6 +91,7 @@ class AgentLoop:
 
     def __init__(
         self,
+        *,
         worker: Worker,
         policy: Policy,
         persistent: PersistentState,

@@ -17,6 +17,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from fairlead_agent.effects import Host, HostFailure, PodRuntimeHooks
+from fairlead_agent.firewall import node_firewall_rules, pod_firewall_rules
+from fairlead_agent.firewall.leak_guard import LeakGuard
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.forwarding import ForwardingReconciler
 from fairlead_agent.host.linux_host import STATE_DIRECTORY, LinuxHost
@@ -24,8 +26,6 @@ from fairlead_agent.host.packet_filter import Firewall
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.images.registry_trust import DIRECTORY_LEDGER
 from fairlead_agent.journal import Journal
-from fairlead_agent.pod_network import node_firewall_rules, pod_firewall_rules
-from fairlead_agent.pod_network.leak_guard import LeakGuard
 from fairlead_agent.pod_runtime.containerd import HostContainerd
 from fairlead_agent.policy import load_policy
 from fairlead_agent.runtime.docker_engine import DockerEngine
@@ -63,7 +63,9 @@ async def reset_server(state: Path, paths: HostPaths) -> list[str]:
     async with lock_state_directory(state):
         assignment = Journal(state).load().assignment
         guard = load_policy(state / "policy.json").find_removal_refusal
-        host = LinuxHost(FactsReader("", "", paths=paths), guard, paths, state=state)
+        host = LinuxHost(
+            facts=FactsReader(controller="", agent_version="", paths=paths), guard=guard, paths=paths, state=state
+        )
         with closing(DockerEngine()) as runtime, closing(DockerUserEngine()) as engine:
             pods = HostContainerd(paths, engine, guard, get_sources=lambda: None)
             notes = await clean_host(assignment, runtime, host, pods)

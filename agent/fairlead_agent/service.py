@@ -53,6 +53,14 @@ from fairlead_agent.config import (
 from fairlead_agent.docker_calls.permission import OFF, DockerPermission
 from fairlead_agent.docker_calls.relay_call import DockerCallServer
 from fairlead_agent.effects import HostFailure, Policy
+from fairlead_agent.firewall.boot_firewall import LEAK_GUARD_UNIT, BootFirewall
+from fairlead_agent.firewall.leak_guard import LeakGuard
+from fairlead_agent.firewall.node_firewall import NodeFirewallReconciler
+from fairlead_agent.firewall.pod_firewall import PodFirewallReconciler
+from fairlead_agent.helm_releases.api import KubernetesApi
+from fairlead_agent.helm_releases.container import ContainerHelm
+from fairlead_agent.helm_releases.memory import RunMemory
+from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler, read_agent_credentials
 from fairlead_agent.host import memory_trim
 from fairlead_agent.host.copy_store import CopyStore
 from fairlead_agent.host.docker_root import find_docker_root
@@ -62,6 +70,7 @@ from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.overload import OverloadMonitor, run_with_flexible_timeouts
 from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url
+from fairlead_agent.host.pod_attachments import AttachmentReader
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
 from fairlead_agent.host.unused_files import UnusedFileCleaner
 from fairlead_agent.host.usage import UsageMeter
@@ -87,22 +96,13 @@ from fairlead_agent.journal import Journal
 from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.pod_network.attachments import AttachmentReader
-from fairlead_agent.pod_network.boot_firewall import LEAK_GUARD_UNIT, BootFirewall
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
 from fairlead_agent.pod_network.ingress_check import IngressMonitor
-from fairlead_agent.pod_network.leak_guard import LeakGuard
-from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
-from fairlead_agent.pod_network.pod_firewall import PodFirewallReconciler
 from fairlead_agent.pod_network.repair.portmap import find_portmap
 from fairlead_agent.pod_network.repair.reconciler import PodNetworkRepair
 from fairlead_agent.pod_runtime.container_metrics import ContainerMetricsRepair
 from fairlead_agent.pod_runtime.containerd import HostContainerd
 from fairlead_agent.policy import DenyAllPolicy, NodePolicy, load_policy
-from fairlead_agent.releases.api import KubernetesApi
-from fairlead_agent.releases.container import ContainerHelm
-from fairlead_agent.releases.memory import RunMemory
-from fairlead_agent.releases.reconciler import ReleaseReconciler, read_agent_credentials
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_engine import DockerUserEngine
@@ -299,15 +299,15 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     if identity := store.load():  # fails on an unreadable identity before anything runs
         book.open(identity, arguments)
     reader = FactsReader(
-        config.controller_host,
-        get_agent_version(),
-        config.address,
-        paths,
+        controller=config.controller_host,
+        agent_version=get_agent_version(),
+        address=config.address,
+        paths=paths,
         agent_resolv_conf=agent_resolv_conf,
         list_fallbacks=lambda: [book.known.last.host] if book.known.last else [],
     )
     guard = policy.find_removal_refusal if isinstance(policy, NodePolicy) else policy.find_file_refusal
-    host = LinuxHost(reader, guard, paths, state=config.state)
+    host = LinuxHost(facts=reader, guard=guard, paths=paths, state=config.state)
     refusal = policy.find_reboot_refusal() if isinstance(policy, NodePolicy) else policy.find_check_refusal()
     rebooter = HostRebooter(
         paths,
@@ -345,11 +345,11 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         lambda kind, message: loop.emit_event(kind, message),
     )
     fetching = ImageFetcher(
-        runtime,
-        sources,
-        RegistryTrust(host, store.load),
-        policy.find_image_refusal,
-        keeper.record_fetch,
+        runtime=runtime,
+        sources=sources,
+        trust=RegistryTrust(host, store.load),
+        refusal=policy.find_image_refusal,
+        on_fetched=keeper.record_fetch,
         backups=ImageBackups(runtime, config.state),
     )
     verifier = SnapshotVerifier(
@@ -380,7 +380,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         await helm.remove_leftovers()
     endpoint = Endpoint("127.0.0.1", 6443, ca=APISERVER_CA, certificate=APISERVER_CLIENT_CERTIFICATE)
     release_api = KubernetesApi(exit_stack.enter_context(closing(HttpCalls(endpoint, paths, "releases"))))
-    releases = ReleaseReconciler(
+    releases = HelmReleaseReconciler(
         release_api,
         helm,
         partial(read_agent_credentials, paths),
@@ -393,19 +393,19 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
         cluster, {"etcd": members, draining.KIND: drains, helm_releases.KIND: releases}, {draining.KIND: drains}
     )
     connection = ControllerConnection(
-        Enroller(config.controller, store, read_facts, clock.random, book),
-        IdentityRenewer(store, clock.wall, clock.random),
-        Outbox(reporter, event_queue),
-        SessionServices(
+        enroller=Enroller(config.controller, store, read_facts, clock.random, book),
+        renewer=IdentityRenewer(store, clock.wall, clock.random),
+        outbox=Outbox(reporter, event_queue),
+        services=SessionServices(
             AllowedTargets(snapshots=snapshots),
             CommandHandlers(
-                inspector,
-                snapshots,
-                fetching,
-                drains,
-                lister,
-                lambda: conditions.check_cordons(),
-                verifier,
+                inspector=inspector,
+                snapshots=snapshots,
+                image_fetcher=fetching,
+                drains=drains,
+                lister=lister,
+                report_cordons=lambda: conditions.check_cordons(),
+                verifier=verifier,
                 rebooter=rebooter,
                 upgrades=upgrades,
                 volumes=volumes,
@@ -418,11 +418,17 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
                 RELAY_TARGET: calls,
             },
             fetching,
-            SeedReconciler(user_docker, seed_files, fetching.fetch_if_allowed, prober, sources.allowed),
+            SeedReconciler(
+                engine=user_docker,
+                files=seed_files,
+                fetch=fetching.fetch_if_allowed,
+                prober=prober,
+                allowed=sources.allowed,
+            ),
             UsageMeter(paths, lambda: _list_data_directories(policy, loop.get_persistent_state())).read,
         ),
-        collect_hello_info,
-        clock.random,
+        get_hello_info=collect_hello_info,
+        random=clock.random,
     )
 
     async def save_state(new_state: PersistentState) -> None:
@@ -444,24 +450,32 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     ownership = OwnershipReconciler(paths, policy, lambda: loop.get_persistent_state())
     containerd = HostContainerd(paths, user_docker, guard, sources.get_if_loaded)
     worker = Worker(
-        runtime,
-        host,
-        prober,
-        objects,
-        connection,
-        clock.wall,
-        clock.monotonic,
-        fetching,
-        check_runner,
-        etcd_data,
-        rebooter,
-        secrets,
-        RestoredObjects(secrets.apiserver, lambda: loop.view.assignment.objects).perform,
+        runtime=runtime,
+        host=host,
+        prober=prober,
+        objects=objects,
+        issuer=connection,
+        wall=clock.wall,
+        monotonic=clock.monotonic,
+        image_fetcher=fetching,
+        checker=check_runner,
+        etcd_data=etcd_data,
+        rebooter=rebooter,
+        secrets=secrets,
+        reconcile_objects=RestoredObjects(secrets.apiserver, lambda: loop.view.assignment.objects).perform,
         ownership=ownership,
         pod_runtime=containerd,
         liveness=HostLivenessProber(paths),
     )
-    loop = AgentLoop(worker, policy, persistent, save_state, reporter, event_queue, clock)
+    loop = AgentLoop(
+        worker=worker,
+        policy=policy,
+        persistent=persistent,
+        save=save_state,
+        reporter=reporter,
+        event_queue=event_queue,
+        clock=clock,
+    )
     if journal.warning:
         loop.emit_event("journal-key-lost", journal.warning)
     file_cleaner = UnusedFileCleaner(paths, config.state, lambda: loop.view, guard)

@@ -117,7 +117,7 @@ _LOGGED_ACTIONS: Mapping[type[Instruction], str] = {
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class Worker:
     """Executes instructions and converts their results and errors to outcomes."""
 

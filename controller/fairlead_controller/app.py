@@ -16,7 +16,7 @@ from typing import Annotated, Any
 
 import typer
 
-from fairlead_controller.config import (
+from fairlead_controller.wiring.config import (
     DEFAULT_DATA_DIR,
     ENROLL_PORT,
     FLEET_PORT,

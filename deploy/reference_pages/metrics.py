@@ -12,7 +12,7 @@ from prometheus_client import Metric
 from fairlead.api.v1.fleet_ca_pb2 import FleetCa
 from fairlead_controller.api.views import controller_metrics, metrics
 from fairlead_controller.api.views.credentials import collect_credential_metrics
-from fairlead_controller.loop_lag import LoopLagMonitor
+from fairlead_controller.concurrency.loop_lag import LoopLagMonitor
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk

@@ -15,7 +15,7 @@ from pathlib import Path
 from benchmarks import bring_up, lab_servers
 from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead_cli.builder.builder import BuiltImage
-from fairlead_cli.bundle.release import ADDONS
+from fairlead_cli.bundle.kubernetes_release import ADDONS
 from fairlead_cli.images import archive
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.host import docker

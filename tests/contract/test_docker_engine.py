@@ -197,7 +197,7 @@ def _make_fetcher(bench: RuntimeHarness, registry: SmallRegistry, reference: str
     sources = ImageSourcesCache()
     image = images_pb2.FleetImage(reference=reference, digest=registry.digest, image_id=registry.image_id)
     sources.update_sources(images_pb2.ImageSources(registries=[registry.address], images=[image]))
-    return ImageFetcher(bench.runtime, sources)
+    return ImageFetcher(runtime=bench.runtime, sources=sources)
 
 
 async def test_hanging_exec_times_out(engine_bench: RuntimeHarness) -> None:

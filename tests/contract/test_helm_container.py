@@ -10,9 +10,9 @@ from docker.api.client import APIClient
 from docker.errors import APIError
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.helm_releases import container
+from fairlead_agent.helm_releases.container import ContainerHelm, HelmResult
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.releases import container
-from fairlead_agent.releases.container import ContainerHelm, HelmResult
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.temporary import TEMPORARY_LABEL

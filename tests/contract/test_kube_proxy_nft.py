@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_agent.firewall.node_firewall import NodeFirewallReconciler
+from fairlead_agent.firewall.pod_firewall import PodFirewallReconciler
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
-from fairlead_agent.pod_network.pod_firewall import PodFirewallReconciler
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.docker_build import stage_context
 from fairlead_testing.planner.world import World, build_cluster, build_node

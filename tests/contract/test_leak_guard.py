@@ -11,14 +11,14 @@ from types import SimpleNamespace
 import pytest
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.firewall import leak_guard
+from fairlead_agent.firewall.boot_firewall import LEAK_GUARD_UNIT, BootFirewall
+from fairlead_agent.firewall.leak_guard import LeakGuard
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.forwarding import plan_routing_rule_changes
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.inspection.network import HostNetwork
-from fairlead_agent.pod_network import leak_guard
-from fairlead_agent.pod_network.boot_firewall import LEAK_GUARD_UNIT, BootFirewall
-from fairlead_agent.pod_network.leak_guard import LeakGuard
 from fairlead_testing.network_namespace import create_namespace
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.leak_guard import GuardedCidrs, encode_guarded_cidrs
@@ -249,7 +249,9 @@ def test_saved_unit_guards_without_an_agent(network, tmp_path, programs):
         paths.resolve(directory).mkdir(parents=True)
     for program in programs:
         paths.resolve(f"/sbin/{program}").touch()
-    host = LinuxHost(FactsReader("", ""), lambda path: "", paths, state=tmp_path)
+    host = LinuxHost(
+        facts=FactsReader(controller="", agent_version=""), guard=lambda path: "", paths=paths, state=tmp_path
+    )
     boot = BootFirewall(host, paths, unit=LEAK_GUARD_UNIT)
     network.reconcile()
     network.run(network.guard.save(boot))

@@ -14,8 +14,8 @@ import pytest
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.forwarding import SUBNET_FILE
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.pod_attachments import AttachmentReader
 from fairlead_agent.machine.view import ContainerHealth, PersistentState, View
-from fairlead_agent.pod_network.attachments import AttachmentReader
 from fairlead_agent.pod_network.ingress_check import IngressMonitor
 from fairlead_agent.pod_network.probes import can_connect
 from fairlead_agent.pod_network.repair.reconciler import CHECK_INTERVAL_SECONDS, PodNetworkRepair

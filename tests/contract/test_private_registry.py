@@ -44,7 +44,10 @@ async def test_docker_trusts_the_private_ca_only_while_it_is_installed(tmp_path:
         writer.write(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
         writer.close()
 
-    trust = RegistryTrust(LinuxHost(FactsReader(address, ""), lambda path: "", state=tmp_path), lambda: None)
+    trust = RegistryTrust(
+        LinuxHost(facts=FactsReader(controller=address, agent_version=""), guard=lambda path: "", state=tmp_path),
+        lambda: None,
+    )
     async with await asyncio.start_server(respond, address, 0, ssl=context) as server:
         registry = f"{address}:{server.sockets[0].getsockname()[1]}"
         try:

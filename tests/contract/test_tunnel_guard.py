@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fairlead_agent.pod_network.tunnel_guard import TunnelGuard
+from fairlead_agent.firewall.tunnel_guard import TunnelGuard
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.network_namespace import create_namespace
 from fairlead_wire.protocol.assignment import FileSpec

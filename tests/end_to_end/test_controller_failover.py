@@ -30,7 +30,7 @@ from fairlead_testing.lab.minor_upgrade import NEW, OLD, get_phase, list_mismatc
 from fairlead_testing.lab.workloads import eventually
 
 NAME = "standby"
-NEW_PROXY = catalog.get_release(NEW).get_image(catalog.KUBE_PROXY)
+NEW_PROXY = catalog.get_kubernetes_release(NEW).get_image(catalog.KUBE_PROXY)
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from fairlead_agent.pod_network.node_firewall_rules import TABLE
+from fairlead_agent.firewall.node_firewall_rules import TABLE
 from fairlead_cli.lab.host import docker
 from fairlead_testing.agent.firewall_network import create_host
 from fairlead_testing.lab.systemd_servers import run_on_server

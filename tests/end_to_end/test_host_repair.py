@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fairlead_agent.pod_network.node_firewall_rules import TABLE as NODE_FIREWALL_TABLE
+from fairlead_agent.firewall.node_firewall_rules import TABLE as NODE_FIREWALL_TABLE
 from fairlead_testing.lab.installed_cluster import GREETING
 from fairlead_testing.lab.systemd_servers import power_off, power_on, run_on_server
 from fairlead_testing.lab.workloads import OPEN, eventually, wait_for_value

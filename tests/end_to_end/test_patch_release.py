@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from fairlead_cli.builder.builder import ImageBuilder
-from fairlead_cli.builder.option_schemas import generate_release_schemas
+from fairlead_cli.builder.option_schemas import generate_kubernetes_release_schemas
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import catalog
@@ -28,7 +28,9 @@ from fairlead_testing.lab.workloads import eventually
 
 OLD, NEW = "v1.37.2", "v1.37.3"
 NEW_KUBELET_IMAGE = f"fairlead/kubelet:{NEW}"
-NEW_IMAGES = sorted(set(catalog.get_release(NEW).images.values()) - set(catalog.get_release(OLD).images.values()))
+NEW_IMAGES = sorted(
+    set(catalog.get_kubernetes_release(NEW).images.values()) - set(catalog.get_kubernetes_release(OLD).images.values())
+)
 
 
 @pytest.fixture(scope="module")
@@ -116,7 +118,7 @@ def address(fleet: LabCluster) -> Iterator[str]:
 @pytest.mark.parametrize("release", catalog.RELEASES)
 def test_shipped_option_schemas_match_the_binaries(release: str) -> None:
     shipped = load_option_schemas(release)
-    generated = generate_release_schemas(ImageBuilder(), release)
+    generated = generate_kubernetes_release_schemas(ImageBuilder(), release)
     assert {
         name: OptionSchema(**schema | {"image": shipped[name].image}) for name, schema in generated.items()
     } == shipped

@@ -292,8 +292,8 @@ def test_upgrade_from_the_first_release_loses_no_file(lab: LabCluster) -> None:
 
     Preflight reports them, and the suggested command saves them.
     """
-    current = catalog.get_release(catalog.DEFAULT_VERSION)
-    first = catalog.get_release(catalog.DEFAULT_VERSION, Edition.FIRST)
+    current = catalog.get_kubernetes_release(catalog.DEFAULT_VERSION)
+    first = catalog.get_kubernetes_release(catalog.DEFAULT_VERSION, Edition.FIRST)
     for name in (catalog.CRI_DOCKERD, catalog.NETWORK_POLICIES):  # the lab has only their current tags
         lab.shell(lab.node, f"docker tag {current.get_image(name)} {first.get_image(name)}")
     stop_controller(lab.lab)

@@ -95,7 +95,10 @@ def run_query(address: str, expression: str) -> list[Any]:
 @pytest.fixture(scope="module")
 def lab() -> Iterator[LabCluster]:
     with run_lab(LAB, "--addons=none") as cluster:
-        push_images(cluster, {"containerd": catalog.get_release(catalog.DEFAULT_VERSION).get_image(catalog.CONTAINERD)})
+        push_images(
+            cluster,
+            {"containerd": catalog.get_kubernetes_release(catalog.DEFAULT_VERSION).get_image(catalog.CONTAINERD)},
+        )
         cluster.run("node", "label", CONTAINERD, f"pool={POOL}")
         pools = {POOL: {"match": {"pool": POOL}, "runtime": "containerd"}}
         cluster.apply(pools=pools, monitoring={"exposeComponents": True})

@@ -12,7 +12,7 @@ from fairlead_controller.pki.fleet_ca import (
     issue_user_certificate,
 )
 from fairlead_controller.pki.signing import IssueStamp
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.memory_store import create_deterministic_random
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import Principal, Role, build_csr, encode_key_pem, generate_key

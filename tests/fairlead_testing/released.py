@@ -34,7 +34,7 @@ NODES = ("control-plane", "worker")
 
 
 @dataclass(frozen=True)
-class Release:
+class FairleadRelease:
     """The fixtures of one released version."""
 
     directory: Path
@@ -103,7 +103,7 @@ class Release:
 
 
 RELEASES = sorted(
-    (Release(path.parent) for path in FIXTURES.glob("*/proto")), key=lambda item: (item.version, str(item))
+    (FairleadRelease(path.parent) for path in FIXTURES.glob("*/proto")), key=lambda item: (item.version, str(item))
 )
 each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
 

@@ -19,7 +19,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_testing.agent.harness import EPOCH
 from fairlead_testing.controller.fake_agent import AgentSession
 from fairlead_testing.controller.memory_store import MemoryStore
-from fairlead_testing.released import NODES, Release, each_release
+from fairlead_testing.released import NODES, FairleadRelease, each_release
 from fairlead_testing.simulation.controller import SimulatedController
 from fairlead_testing.simulation.database import SimulatedDatabase
 from fairlead_testing.simulation.network import Link, Peer, SimulatedChannel
@@ -44,7 +44,7 @@ Hashes = Mapping[str, str]
 class ReleasedAgent:
     """Replays one recorded session of a released agent, and collects the assignments that it receives."""
 
-    release: Release
+    release: FairleadRelease
     node: str
     session_number: int
     received: list[session_pb2.Assignment] = field(default_factory=list)
@@ -85,7 +85,7 @@ def collect_task_hashes(assignments: Sequence[session_pb2.Assignment]) -> Hashes
     return {task.component: task.hash for task in session.assigned.tasks}
 
 
-def read_released_assignments(release: Release, node: str, revision: int) -> list[session_pb2.Assignment]:
+def read_released_assignments(release: FairleadRelease, node: str, revision: int) -> list[session_pb2.Assignment]:
     """Return the assignments that the released controller sent to a node, up to a revision."""
     messages = release.read_session(node, "controller", session_pb2.SessionResponse)
     assignments = [message.assignment for message in messages if message.HasField("assignment")]
@@ -93,7 +93,7 @@ def read_released_assignments(release: Release, node: str, revision: int) -> lis
 
 
 async def replay_agents(
-    release: Release, store: MemoryStore, session_number: int
+    release: FairleadRelease, store: MemoryStore, session_number: int
 ) -> dict[str, list[session_pb2.Assignment]]:
     """Run the current controller on `store`, and return the assignments that each replayed agent receives."""
     asyncio.get_running_loop().set_task_factory(create_process_task)
@@ -111,12 +111,12 @@ async def replay_agents(
     return {agent.node: agent.received for agent in agents}
 
 
-def test_upgraded_controller_sends_no_new_assignment(release: Release) -> None:
+def test_upgraded_controller_sends_no_new_assignment(release: FairleadRelease) -> None:
     assignments = run_virtual(replay_agents(release, release.open_store(), session_number=1))
     assert assignments == {node: [] for node in NODES}
 
 
-def test_upgraded_controller_plans_the_same_task_hashes(release: Release) -> None:
+def test_upgraded_controller_plans_the_same_task_hashes(release: FairleadRelease) -> None:
     store = release.open_store(REWIND_TO_FIRST_APPLY_SQL)
     assignments = run_virtual(replay_agents(release, store, session_number=0))
     for node in NODES:
@@ -130,7 +130,7 @@ def test_upgraded_controller_plans_the_same_task_hashes(release: Release) -> Non
     assert operation.state is OperationState.SUCCEEDED
 
 
-def test_newest_edition_uses_only_fields_that_released_agents_know(release: Release) -> None:
+def test_newest_edition_uses_only_fields_that_released_agents_know(release: FairleadRelease) -> None:
     store = release.open_store(REWIND_TO_FIRST_APPLY_SQL)
 
     def add_revision(repositories: Repositories) -> None:

@@ -13,7 +13,7 @@ from fairlead.agent.v1 import session_pb2
 from fairlead_agent.journal import FILE_NAME, Journal
 from fairlead_agent.runtime.container_spec import parse_container
 from fairlead_testing.agent.harness import AgentHarness, run_agent
-from fairlead_testing.released import NODES, Release, each_release
+from fairlead_testing.released import NODES, FairleadRelease, each_release
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.assignment_messages import apply_assignment
@@ -23,12 +23,12 @@ pytestmark = each_release
 MUTATING_CALLS = ("create", "start", "stop", "remove", "rename")
 
 
-def read_released_assignments(release: Release, node: str) -> list[session_pb2.Assignment]:
+def read_released_assignments(release: FairleadRelease, node: str) -> list[session_pb2.Assignment]:
     messages = release.read_session(node, "controller", session_pb2.SessionResponse)
     return [message.assignment for message in messages if message.HasField("assignment")]
 
 
-def read_released_hashes(release: Release) -> Mapping[str, str]:
+def read_released_hashes(release: FairleadRelease) -> Mapping[str, str]:
     """Return the task hash of each container that the released agent created on the control plane node."""
     inspected = json.loads(release.read_text("control-plane/containers.json"))
     return {
@@ -38,7 +38,7 @@ def read_released_hashes(release: Release) -> Mapping[str, str]:
     }
 
 
-async def replay_controller(release: Release, harness: AgentHarness, node: str) -> None:
+async def replay_controller(release: FairleadRelease, harness: AgentHarness, node: str) -> None:
     """Send each recorded assignment, and wait until all components are healthy before the next one."""
     for message in read_released_assignments(release, node):
         await harness.assign(apply_assignment(harness.view.assignment, message))
@@ -50,12 +50,12 @@ def is_healthy(harness: AgentHarness, task: TaskSpec) -> bool:
     return observed is not None and (observed.state, observed.hash) == (TaskState.HEALTHY, task.hash)
 
 
-def list_required_images(release: Release, node: str) -> set[str]:
+def list_required_images(release: FairleadRelease, node: str) -> set[str]:
     return {task.image for message in read_released_assignments(release, node) for task in message.tasks}
 
 
 @pytest.mark.parametrize("node", NODES)
-def test_upgraded_agent_creates_each_container_once(release: Release, node: str) -> None:
+def test_upgraded_agent_creates_each_container_once(release: FairleadRelease, node: str) -> None:
     async def main() -> None:
         async with run_agent(*list_required_images(release, node)) as harness:
             await replay_controller(release, harness, node)
@@ -69,7 +69,9 @@ def test_upgraded_agent_creates_each_container_once(release: Release, node: str)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("journal", ["state/journal.json", "undone.json"])
-def test_upgraded_agent_adopts_the_journal_and_containers(release: Release, journal: str, tmp_path: Path) -> None:
+def test_upgraded_agent_adopts_the_journal_and_containers(
+    release: FairleadRelease, journal: str, tmp_path: Path
+) -> None:
     node = release.copy_files("control-plane", tmp_path / "node")
     (node / journal).replace(node / "state" / FILE_NAME)
     reader = Journal(node / "state")
@@ -92,7 +94,7 @@ def test_upgraded_agent_adopts_the_journal_and_containers(release: Release, jour
     run_virtual(main())
 
 
-def test_journal_has_the_whole_assignment_with_its_secrets(release: Release, tmp_path: Path) -> None:
+def test_journal_has_the_whole_assignment_with_its_secrets(release: FairleadRelease, tmp_path: Path) -> None:
     assignment = Journal(release.copy_files("control-plane/state", tmp_path / "state")).load().assignment
     assert assignment == reduce(apply_assignment, read_released_assignments(release, "control-plane"), Assignment())
     assert any(file.secret and b"PRIVATE KEY" in file.content for file in assignment.files)

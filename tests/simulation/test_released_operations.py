@@ -13,7 +13,7 @@ from fairlead_controller.model.operation import OperationState
 from fairlead_controller.plan.catalog import APISERVER, ETCD
 from fairlead_testing.recording.fleet_state import Json
 from fairlead_testing.recording.operations import SUFFIX, continue_operation
-from fairlead_testing.released import Release, each_release_with
+from fairlead_testing.released import FairleadRelease, each_release_with
 from fairlead_testing.simulation.restore.scenario import RestoreScenario
 from fairlead_testing.simulation.rotation.scenario import RotationScenario
 from fairlead_testing.simulation.upgrade.scenario import UpgradeScenario
@@ -24,7 +24,7 @@ Run = Callable[..., None]
 
 
 @pytest.fixture
-def run(release: Release, tmp_path: Path) -> Run:
+def run(release: FairleadRelease, tmp_path: Path) -> Run:
     """A function that runs a test on the named recording."""
     return lambda name, test: continue_operation(release.directory / f"operations/{name}{SUFFIX}", tmp_path, test)
 

@@ -10,7 +10,7 @@ import pytest
 
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.operation import OperationState
-from fairlead_controller.plan.catalog import CONTROL_PLANE, ETCD, get_minor_number, get_release
+from fairlead_controller.plan.catalog import CONTROL_PLANE, ETCD, get_kubernetes_release, get_minor_number
 from fairlead_testing.agent.fake_runtime import FakeContainer
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.restore.node import EtcdNode
@@ -58,7 +58,9 @@ class DowngradeScenario(UpgradeScenario):
         await self.wait_for_write()
         await self.wait_for_convergence()
         assert self.cluster.initial.writes == self.read_writes(snapshot)
-        assert self.fleet.images[f"restore-{operation_id}"] == set(map(get_release(version).get_image, CONTROL_PLANE))
+        assert self.fleet.images[f"restore-{operation_id}"] == set(
+            map(get_kubernetes_release(version).get_image, CONTROL_PLANE)
+        )
         minor = get_minor_number(version)
         assert {(instance.binary, instance.effective) for instance in self.fleet.list_instances()} == {(minor, minor)}
         assert not self.fleet.objects.cordoned
@@ -137,7 +139,7 @@ def test_recovery_keeps_the_old_etcd_and_the_upgrade_can_end_either_way(version:
         operation_id = await scenario.recover()
         assert (await scenario.wait_for_end(operation_id)).state is OperationState.SUCCEEDED
         await scenario.wait_for_write()
-        assert {get_release(OLD).get_image(ETCD)} == {
+        assert {get_kubernetes_release(OLD).get_image(ETCD)} == {
             image for image in scenario.fleet.images[f"restore-{operation_id}"] if ETCD in image
         }
         assert (scenario.phase, bool(scenario.error)) == ("await-finalize", True)

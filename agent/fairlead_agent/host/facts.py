@@ -67,6 +67,7 @@ class FactsReader:
 
     def __init__(
         self,
+        *,
         controller: str,
         agent_version: str,
         address: str = "",

@@ -55,6 +55,7 @@ class LinuxHost:
 
     def __init__(
         self,
+        *,
         facts: FactsReader,
         guard: Callable[[str], str],
         paths: HostPaths | None = None,

@@ -91,6 +91,7 @@ class ImageFetcher:
 
     def __init__(
         self,
+        *,
         runtime: Runtime,
         sources: ImageSourcesCache | None = None,
         trust: TrustStore | None = None,

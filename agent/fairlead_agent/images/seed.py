@@ -57,6 +57,7 @@ class SeedReconciler:
 
     def __init__(
         self,
+        *,
         engine: SeedEngine,
         files: SeedFiles,
         fetch: Callable[[str], Awaitable[None]],

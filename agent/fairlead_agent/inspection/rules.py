@@ -9,11 +9,11 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
+from fairlead_agent.firewall.node_firewall_rules import TABLE as NODE_FIREWALL_TABLE
+from fairlead_agent.firewall.pod_firewall_rules import TABLE as POD_FIREWALL_TABLE
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.forwarding import BACKENDS, build_accept_script
 from fairlead_agent.host.packet_filter import Firewall
-from fairlead_agent.pod_network.node_firewall_rules import TABLE as NODE_FIREWALL_TABLE
-from fairlead_agent.pod_network.pod_firewall_rules import TABLE as POD_FIREWALL_TABLE
 
 COMPONENT_TABLES = (
     "kube-proxy",

@@ -21,7 +21,7 @@ from fairlead_agent.machine.instructions import (
     WriteFile,
 )
 from fairlead_agent.machine.object_queues import DRAIN_PREFIX, RELEASE_PREFIX
-from fairlead_agent.machine.objects import has_unsettled_release
+from fairlead_agent.machine.objects import has_unsettled_helm_release
 from fairlead_agent.machine.outcomes import ApplyResult, Failed
 from fairlead_agent.machine.renewal import CLOCK_RETRY_SECONDS
 from fairlead_agent.machine.restore.stopping import APISERVER
@@ -155,7 +155,7 @@ def _compute_ready_deadline(view: View, spec: ObjectSpec, previous: float, now: 
     """
     deadline = min(previous, now.monotonic + READY_TIMEOUT_SECONDS)
     expects_cni = _lacks_cni(view) and now.monotonic < view.assigned_at + CNI_TIMEOUT_SECONDS
-    expects_release = not spec.name.startswith(RELEASE_PREFIX) and has_unsettled_release(view)
+    expects_release = not spec.name.startswith(RELEASE_PREFIX) and has_unsettled_helm_release(view)
     if list_pending_images(view) or expects_cni or expects_release:
         return now.monotonic + READY_TIMEOUT_SECONDS
     provided_at = max(view.fetched_at, view.first_attempt_at)

@@ -47,7 +47,7 @@ def forget_outdated_object(view: View, spec: ObjectSpec) -> View:
     return replace(view, objects={name: state for name, state in view.objects.items() if name != spec.name})
 
 
-def has_unsettled_release(view: View) -> bool:
+def has_unsettled_helm_release(view: View) -> bool:
     """Return whether a Helm release is still to be applied. A failed release blocks the later ones indefinitely."""
     states = [view.get_object_state(spec) for spec in view.assignment.objects if spec.name.startswith(RELEASE_PREFIX)]
     if any(state is not None and state.has_failed for state in states):

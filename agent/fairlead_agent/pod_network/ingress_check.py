@@ -11,8 +11,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
+from fairlead_agent.host.pod_attachments import Attachment, AttachmentReader
 from fairlead_agent.machine.connectivity import FAILURE_THRESHOLD
-from fairlead_agent.pod_network.attachments import Attachment, AttachmentReader
 from fairlead_agent.pod_network.probes import can_connect
 from fairlead_agent.pod_network.repair.state import list_interfaces
 from fairlead_wire.protocol import conditions

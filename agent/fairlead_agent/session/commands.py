@@ -23,11 +23,11 @@ from fairlead_agent.components.http_calls import Client
 from fairlead_agent.components.listing import ObjectLister
 from fairlead_agent.components.returned_nodes import delete_returned_nodes
 from fairlead_agent.effects import HostFailure, Rebooter
+from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler
 from fairlead_agent.host.copy_store import CopyStore
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.releases.reconciler import ReleaseReconciler
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.upgrade.handler import UpgradeHandler
 from fairlead_agent.verification.verifier import PreviewRequest, SnapshotVerifier
@@ -58,6 +58,7 @@ class CommandHandlers:
 
     def __init__(
         self,
+        *,
         inspector: InspectionResponder | None = None,
         snapshots: EtcdSnapshots | None = None,
         image_fetcher: ImageFetcher | None = None,
@@ -66,12 +67,11 @@ class CommandHandlers:
         report_cordons: Callable[[], Awaitable[None]] | None = None,
         verifier: SnapshotVerifier | None = None,
         rebooter: Rebooter | None = None,
-        *,
         upgrades: UpgradeHandler | None = None,
         volumes: VolumeCommands | None = None,
         copies: CopyStore | None = None,
         apiserver: Client | None = None,
-        releases: ReleaseReconciler | None = None,
+        releases: HelmReleaseReconciler | None = None,
     ) -> None:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
             "show_assignment": _show_assignment
@@ -145,7 +145,7 @@ async def _run_copy_command(copies: CopyStore, command: ControllerCommand) -> Re
     return Result(copy=await asyncio.to_thread(copies.execute, command.instruction.copy))
 
 
-async def _preview_release(releases: ReleaseReconciler, command: ControllerCommand) -> Result:
+async def _preview_release(releases: HelmReleaseReconciler, command: ControllerCommand) -> Result:
     request = command.instruction.preview_release
     preview = await releases.preview(request.manifest, request.skips_install)
     return Result(release_preview=to_message(preview, helm_pb2.ReleasePreview))

@@ -71,6 +71,7 @@ class ControllerConnection:
 
     def __init__(
         self,
+        *,
         enroller: Enroller,
         renewer: IdentityRenewer,
         outbox: Outbox,
@@ -239,7 +240,15 @@ class ControllerConnection:
                     trusted_ca_ids=list_ca_ids(identity.authority.encode()),
                     endpoint_report=self._failover.build_report(),
                 )
-                session = Session(control, bulk, agent_loop, self._outbox, self._services, timeout, self._on_welcome)
+                session = Session(
+                    control=control,
+                    bulk=bulk,
+                    agent_loop=agent_loop,
+                    outbox=self._outbox,
+                    services=self._services,
+                    welcome_timeout=timeout,
+                    on_welcome=self._on_welcome,
+                )
                 self._bulk_channel = bulk
                 identity = await self._run_with_renewal(session, hello_info, identity, control)
         except (grpc.RpcError, FairleadError) as error:

@@ -124,6 +124,7 @@ class Session:
 
     def __init__(
         self,
+        *,
         control: grpc.aio.Channel,
         bulk: grpc.aio.Channel,
         agent_loop: AgentLoopPort,

@@ -21,8 +21,8 @@ from fairlead_cli.builder import option_schemas
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build, release_pins, toolchain
 from fairlead_cli.builder.go.release_pins import RunGo
+from fairlead_cli.builder.kubernetes_releases import ETCD, KUBERNETES, find_template_release, get_minor_version
 from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
-from fairlead_cli.builder.releases import ETCD, KUBERNETES, find_template_release, get_minor_version
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.shipped_files import ROOT
@@ -127,7 +127,9 @@ def _add_release(release: str, etcd: str) -> None:
     add_pins(load_recipes(ROOT), release, etcd, _install_go)
     if not any(schemas.glob(f"{get_minor_version(release)}.*.json")):
         print("Building the components to generate their option schemas. This can take 20 minutes.", file=sys.stderr)
-        text = option_schemas.format_schemas(option_schemas.generate_release_schemas(ImageBuilder(), release))
+        text = option_schemas.format_schemas(
+            option_schemas.generate_kubernetes_release_schemas(ImageBuilder(), release)
+        )
         (schemas / f"{release}.json").write_text(text, encoding="utf-8")
     print(f"Add this entry to RELEASES in {CATALOG}:\n\n    {format_catalog_entry(load_recipes(ROOT), release)}")
 

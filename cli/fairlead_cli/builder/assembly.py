@@ -12,12 +12,12 @@ from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.cache_keys import CacheKeys
 from fairlead_cli.builder.go.module_files import fetch_module_files
 from fairlead_cli.builder.job import BuildJob
+from fairlead_cli.builder.kubernetes_releases import KUBERNETES
 from fairlead_cli.builder.locks import lock_entry
 from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.programs import ProgramProvider
 from fairlead_cli.builder.provenance import Provenance, read_provenance, write_provenance
 from fairlead_cli.builder.recipe import GoBinary
-from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.builder.upstream.docker_settings import parse_daemon_settings
 from fairlead_cli.builder.upstream.locations import UpstreamLocations
 from fairlead_cli.builder.upstream.pull import pull_image

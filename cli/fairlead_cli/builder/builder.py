@@ -24,12 +24,12 @@ from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.cache_keys import CacheKeys
 from fairlead_cli.builder.estimate import BuildCost, RemainingWork, estimate_cost, list_step_costs
 from fairlead_cli.builder.go import toolchain
+from fairlead_cli.builder.kubernetes_releases import KUBERNETES
 from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry, use_cache
 from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.plan import ImageOrigin, PlannedImage, list_needed_binaries, plan_builds
 from fairlead_cli.builder.provenance import Provenance, read_provenance
 from fairlead_cli.builder.recipe import GoBinary, load_recipes
-from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.builder.upstream.locations import is_registry_reachable, read_locations
 from fairlead_cli.builder.variant import (
     BuildVariant,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from fairlead_cli.builder.kubernetes_releases import strip_release_suffix
 from fairlead_cli.builder.plan import PlannedImage
-from fairlead_cli.builder.releases import strip_release_suffix
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.images.progress import BuildProgress
 

@@ -23,9 +23,9 @@ from typing import Any
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.toolchain import GoToolchain
+from fairlead_cli.builder.kubernetes_releases import KUBERNETES
 from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.builder.recipe import RecipeCatalog
-from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
@@ -99,7 +99,7 @@ TYPE_PROBES = (
 """Flag types in the order to try them, each with a value that no later type accepts."""
 
 
-def generate_release_schemas(builder: ImageBuilder, release: str) -> dict[str, Any]:
+def generate_kubernetes_release_schemas(builder: ImageBuilder, release: str) -> dict[str, Any]:
     """Return the option schema of each component of a release, building the components if needed."""
     components = map_recipes_to_components(builder.recipes, release)
     images = {components[name]: (image.images[0], image.archive) for name, image in builder.build(components).items()}
@@ -220,7 +220,7 @@ def _collect_logged_flags(program: Path, failing_flag: str) -> set[str]:
 
 
 if __name__ == "__main__":
-    sys.stdout.write(format_schemas(generate_release_schemas(ImageBuilder(), sys.argv[1])))
+    sys.stdout.write(format_schemas(generate_kubernetes_release_schemas(ImageBuilder(), sys.argv[1])))
 
 
 def parse_flags(text: str) -> dict[str, str]:

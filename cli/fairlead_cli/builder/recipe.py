@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, model_validator
 
-from fairlead_cli.builder import python_files, releases
+from fairlead_cli.builder import kubernetes_releases, python_files
 from fairlead_cli.builder.go.toolchain import GO_VERSION, select_go_release
 from fairlead_cli.shipped_files import RECIPES
 from fairlead_wire.errors import Invalid, Problem
@@ -238,22 +238,25 @@ class RecipeCatalog:
         others = (
             name.partition("@")[2]
             for name in self.recipes
-            if name.startswith(releases.add_release_suffix(RELEASE_RECIPE, ""))
+            if name.startswith(kubernetes_releases.add_release_suffix(RELEASE_RECIPE, ""))
         )
-        return releases.sort_releases((self.release, *others))
+        return kubernetes_releases.sort_releases((self.release, *others))
 
     def resolve_for_release(self, name: str, release: str) -> str:
         """Return the name of a release's variant of a recipe or Go module, or `name` if it uses the default one."""
-        variants = (releases.add_release_suffix(name, each) for each in (release, releases.get_minor_version(release)))
+        variants = (
+            kubernetes_releases.add_release_suffix(name, each)
+            for each in (release, kubernetes_releases.get_minor_version(release))
+        )
         return next((variant for variant in variants if variant in self.recipes or variant in self.modules), name)
 
     def get_recipe_dir(self, name: str) -> Path:
         """Return the directory with a recipe's files."""
-        return self.directory / releases.strip_release_suffix(name)
+        return self.directory / kubernetes_releases.strip_release_suffix(name)
 
     def get_module_dir(self, name: str) -> Path:
         """Return the directory with a Go module's go.mod."""
-        return self.directory / GO_DIRECTORY / releases.strip_release_suffix(name)
+        return self.directory / GO_DIRECTORY / kubernetes_releases.strip_release_suffix(name)
 
     def resolve_name(self, query: str) -> str:
         """Return the recipe name for a recipe name, an image reference or NAME@RELEASE. Raises Invalid."""
@@ -306,46 +309,62 @@ def load_recipes(root: Path, kubernetes: str = "") -> RecipeCatalog:
 
 def _add_unpinned_release(catalog: RecipeCatalog, release: str) -> RecipeCatalog:
     """Return the catalog with recipes and a Go module for a supported patch that has no .mod file."""
-    template = releases.find_template_release(release, catalog.releases)
+    template = kubernetes_releases.find_template_release(release, catalog.releases)
     if not template or release in catalog.releases:
         return catalog
-    pinned = catalog.modules[catalog.resolve_for_release(releases.KUBERNETES, template)]
-    module = releases.derive_module(catalog.modules[releases.KUBERNETES], catalog.release, release)
+    pinned = catalog.modules[catalog.resolve_for_release(kubernetes_releases.KUBERNETES, template)]
+    module = kubernetes_releases.derive_module(
+        catalog.modules[kubernetes_releases.KUBERNETES], catalog.release, release
+    )
     module = module.model_copy(update={"pins": pinned.pins, "go": pinned.go, "unpinned_release": release})
     return replace(
         catalog,
-        recipes={**catalog.recipes, **releases.derive_recipes(catalog.recipes, catalog.release, release)},
-        modules={**catalog.modules, releases.add_release_suffix(releases.KUBERNETES, release): module},
+        recipes={**catalog.recipes, **kubernetes_releases.derive_recipes(catalog.recipes, catalog.release, release)},
+        modules={
+            **catalog.modules,
+            kubernetes_releases.add_release_suffix(kubernetes_releases.KUBERNETES, release): module,
+        },
     )
 
 
 def _add_release_variants(catalog: RecipeCatalog, problems: list[Problem]) -> RecipeCatalog:
     """Return the catalog with recipes and a Go module for each additional release that has a .mod file."""
-    if RELEASE_RECIPE not in catalog.recipes or releases.KUBERNETES not in catalog.modules:
+    if RELEASE_RECIPE not in catalog.recipes or kubernetes_releases.KUBERNETES not in catalog.modules:
         return catalog
     recipes, modules = dict(catalog.recipes), dict(catalog.modules)
-    pins = {path.stem: path for path in catalog.get_module_dir(releases.KUBERNETES).glob(releases.PINS_GLOB)}
-    for release in releases.sort_releases(pins):
-        module = releases.derive_module(catalog.modules[releases.KUBERNETES], catalog.release, release)
-        modules[releases.add_release_suffix(releases.KUBERNETES, release)] = _select_go(module, pins[release], problems)
-        recipes |= releases.derive_recipes(catalog.recipes, catalog.release, release)
+    pins = {
+        path.stem: path
+        for path in catalog.get_module_dir(kubernetes_releases.KUBERNETES).glob(kubernetes_releases.PINS_GLOB)
+    }
+    for release in kubernetes_releases.sort_releases(pins):
+        module = kubernetes_releases.derive_module(
+            catalog.modules[kubernetes_releases.KUBERNETES], catalog.release, release
+        )
+        modules[kubernetes_releases.add_release_suffix(kubernetes_releases.KUBERNETES, release)] = _select_go(
+            module, pins[release], problems
+        )
+        recipes |= kubernetes_releases.derive_recipes(catalog.recipes, catalog.release, release)
     return replace(catalog, recipes=recipes, modules=modules)
 
 
 def _add_etcd_variants(catalog: RecipeCatalog, problems: list[Problem]) -> RecipeCatalog:
     """Return the catalog with an etcd recipe and Go module for each minor version that pins its own etcd."""
-    if releases.ETCD not in catalog.recipes or releases.ETCD not in catalog.modules:
+    if kubernetes_releases.ETCD not in catalog.recipes or kubernetes_releases.ETCD not in catalog.modules:
         return catalog
     recipes, modules = dict(catalog.recipes), dict(catalog.modules)
-    for path in sorted(catalog.get_module_dir(releases.ETCD).glob(releases.PINS_GLOB)):
-        tag = releases.parse_etcd_tag(path.read_text(encoding="utf-8"))
+    for path in sorted(catalog.get_module_dir(kubernetes_releases.ETCD).glob(kubernetes_releases.PINS_GLOB)):
+        tag = kubernetes_releases.parse_etcd_tag(path.read_text(encoding="utf-8"))
         if not tag:
-            problems.append(Problem(f"{releases.ETCD}/{path.name}", "go.etcd.io/etcd/server/v3 is not required"))
+            problems.append(
+                Problem(f"{kubernetes_releases.ETCD}/{path.name}", "go.etcd.io/etcd/server/v3 is not required")
+            )
             continue
-        name = releases.add_release_suffix(releases.ETCD, path.stem)
-        module = modules[releases.ETCD].model_copy(update={"pins": path.name})
+        name = kubernetes_releases.add_release_suffix(kubernetes_releases.ETCD, path.stem)
+        module = modules[kubernetes_releases.ETCD].model_copy(update={"pins": path.name})
         modules[name] = _select_go(module, path, problems)
-        recipes[name] = releases.retag_recipe(recipes[releases.ETCD], tag, releases.ETCD, path.stem)
+        recipes[name] = kubernetes_releases.retag_recipe(
+            recipes[kubernetes_releases.ETCD], tag, kubernetes_releases.ETCD, path.stem
+        )
     return replace(catalog, recipes=recipes, modules=modules)
 
 

@@ -10,10 +10,10 @@ from importlib.metadata import version
 from pathlib import Path
 
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
+from fairlead_cli.builder.kubernetes_releases import strip_release_suffix
 from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.builder.provenance import Provenance
-from fairlead_cli.builder.releases import strip_release_suffix
-from fairlead_cli.bundle import atomic_output, release, tarball
+from fairlead_cli.bundle import atomic_output, kubernetes_release, tarball
 from fairlead_cli.bundle.contents import (
     BundleContents,
     InputImage,
@@ -65,12 +65,18 @@ def create_bundle(
     programs: list[InputProgram] = []
     cache = next(iter(builders.values())).cache
     for builder in builders.values():  # before the first platform's long build
-        builder.check_cross_build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab, only=only))
+        builder.check_cross_build(
+            kubernetes_release.list_kubernetes_release_recipes(kubernetes, builder.recipes, for_lab=for_lab, only=only)
+        )
     with use_cache(cache), cache.create_scratch_dir() as scratch:
         for platform, builder in builders.items():
-            built = builder.build(release.list_release_recipes(kubernetes, builder.recipes, for_lab=for_lab, only=only))
+            built = builder.build(
+                kubernetes_release.list_kubernetes_release_recipes(
+                    kubernetes, builder.recipes, for_lab=for_lab, only=only
+                )
+            )
             inputs += [_require_platform(image, platform) for image in read_input_images(built.values(), scratch)]
-            for name in release.list_programs(only):
+            for name in kubernetes_release.list_programs(only):
                 path = builder.build_binary(name, kubernetes)
                 provenance = builder.get_program_provenance(name, kubernetes)
                 programs.append(InputProgram(name, platform, path, provenance.origin, _list_sources(provenance)))

@@ -14,7 +14,7 @@ import typer
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
-from fairlead_cli.bundle import atomic_output, release, render, selection
+from fairlead_cli.bundle import atomic_output, kubernetes_release, render, selection
 from fairlead_cli.bundle import create as bundle_create
 from fairlead_cli.bundle import load as bundle_load
 from fairlead_cli.bundle import sbom as bundle_sbom
@@ -145,7 +145,7 @@ def create(
     targets = selection.parse_platforms(platforms or [selection.get_local_platform()])
     # A foreign platform comes first, so that missing emulation is reported before a long build.
     targets.sort(key=lambda platform: platform == selection.get_local_platform())
-    recipes = release.list_release_recipes(kubernetes, catalog, for_lab=for_lab, only=only or ())
+    recipes = kubernetes_release.list_kubernetes_release_recipes(kubernetes, catalog, for_lab=for_lab, only=only or ())
     atomic_output.check_destination(out)
     # One decision for all platforms, so that they cannot get their images from different sources.
     probe = ImageBuilder(
@@ -156,7 +156,7 @@ def create(
     caveats: list[str] = []
     for platform in targets:
         variant = BuildVariant(catalog, chosen, get_architecture(platform))
-        caveats += release.list_caveats(kubernetes, variant, only or (), for_lab=for_lab)
+        caveats += kubernetes_release.list_caveats(kubernetes, variant, only or (), for_lab=for_lab)
     for line in dict.fromkeys(caveats):
         print_err(line)
     with show_progress_on_stderr() as report:

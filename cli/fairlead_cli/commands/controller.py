@@ -270,7 +270,7 @@ def version(context: typer.Context) -> None:
 def _run_on_server(context: typer.Context, is_takeover: bool = False) -> None:
     from fairlead_cli.install.access import FleetAccess
     from fairlead_cli.install.administration import parse_command, plan_command
-    from fairlead_cli.install.takeover.steps import Takeover
+    from fairlead_cli.install.takeover.steps import TakeoverPlanner
 
     options: _GroupOptions = context.obj
     words = [context.command.name or "", *list_arguments(context)]
@@ -280,19 +280,21 @@ def _run_on_server(context: typer.Context, is_takeover: bool = False) -> None:
         require_selected_fleet(context, [server])
         images = _choose_images(server, options)
         plan = (
-            Takeover(images, access, words[1:]).build_plan() if is_takeover else plan_command(command, images, access)
+            TakeoverPlanner(images, access, words[1:]).build_plan()
+            if is_takeover
+            else plan_command(command, images, access)
         )
         run_plan(access.retry_command, plan, options.dry_run, options.yes, options.output)
 
 
 def _choose_images(server: Server, options: _GroupOptions) -> ImageSupply:
     from fairlead_cli.install.images import choose_images
-    from fairlead_cli.install.spec import read_name_and_release
+    from fairlead_cli.install.spec import read_name_and_kubernetes_release
 
     kubernetes = options.kubernetes
     needs_images = server.facts.has_build or server.facts.is_import_unfinished or not server.facts.controller_state
     if needs_images and not (options.bundle or kubernetes):
         with suppress(Invalid, OSError):  # an unrelated file must not block a recovery
-            _, release = read_name_and_release(Path("cluster.yaml"), "", "")
+            _, release = read_name_and_kubernetes_release(Path("cluster.yaml"), "", "")
             kubernetes = release and choose_images(server, None, release).release
     return choose_images(server, open_bundle(options.bundle, kubernetes, options.source), kubernetes, options.source)

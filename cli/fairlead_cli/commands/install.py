@@ -181,14 +181,14 @@ def install(
     from fairlead_cli.install.images import choose_images
     from fairlead_cli.install.installation import Installation, put_controller_first
     from fairlead_cli.install.nodes import JoinOptions
-    from fairlead_cli.install.spec import read_name_and_release
+    from fairlead_cli.install.spec import read_name_and_kubernetes_release
     from fairlead_cli.install.upgrade import plan_upgrade
 
     _validate_install_options(upgrade=upgrade, images_only=images_only, acme=acme, web_port=web_port)
     release = kubernetes
     is_upgrade_release_chosen = upgrade and bool(bundle or kubernetes)
     if not is_upgrade_release_chosen:
-        cluster, release = read_name_and_release(Path(file), cluster, kubernetes)
+        cluster, release = read_name_and_kubernetes_release(Path(file), cluster, kubernetes)
     access = FleetAccess(format_command(context), skip_checks or (), cluster)
     join = JoinOptions({}, _read_policy(node_policy))
     with open_servers(hosts or (), ssh_config, password_file) as listed:

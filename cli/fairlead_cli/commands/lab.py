@@ -16,7 +16,7 @@ from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.progress import build_summary_table, outcomes_to_plain, run_with_display
 from fairlead_cli.bringup.steps import SetupStep, StepOutcome
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.bundle.release import CONTAINERD
+from fairlead_cli.bundle.kubernetes_release import CONTAINERD
 from fairlead_cli.commands.images import cache
 from fairlead_cli.framework.options import create_group_app, format_examples
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document, print_result
@@ -234,7 +234,7 @@ def up(
         runtime = runtime or settings.load_runtime(name)
         if bundle_source and runtime is PodRuntime.CONTAINERD:
             bundle_source.require_images([CONTAINERD])
-        release = resolve_release(kubernetes, bundle_source)
+        release = resolve_kubernetes_release(kubernetes, bundle_source)
         lab = settings.resolve_lab(name, servers, control_planes, zones, docker, release, controllers)
         if lab.controllers > 1:
             postgres.require_programs()
@@ -394,7 +394,7 @@ def run_with_progress(
     return run_with_display(console, steps, product_cli.format_command_line(lab.format_command(verb)))
 
 
-def resolve_release(kubernetes: str, bundle: BundleImageSource | None) -> str:
+def resolve_kubernetes_release(kubernetes: str, bundle: BundleImageSource | None) -> str:
     """Return the Kubernetes release that the option or the bundle selects. Raises Invalid if it is not available."""
     if bundle is None:
         available = load_recipes(shipped_files.ROOT).releases if kubernetes else []

@@ -17,7 +17,7 @@ from fairlead_cli.framework.options import ClusterFilter, create_command_app, fo
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_stream_item, print_result
 from fairlead_cli.lookup import get_cluster, list_clusters, list_concerns, list_nodes
 from fairlead_cli.render.cluster_backups import format_backups_table, format_restore_summary
-from fairlead_cli.render.clusters import format_addons_table, format_clusters_table, format_releases_table
+from fairlead_cli.render.clusters import format_addons_table, format_clusters_table, format_helm_releases_table
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns, format_unsettled_components
 from fairlead_cli.render.console import is_terminal, print_err, print_out
 from fairlead_cli.render.escaping import trusted_sequence
@@ -57,7 +57,7 @@ class StatusReport:
             format_clusters_table(self.clusters),
             format_nodes_table(self.nodes, time.time()),
             format_addons_table(self.clusters),
-            format_releases_table(self.clusters),
+            format_helm_releases_table(self.clusters),
             format_backups_table(self.clusters, time.time()),
         )
         restores = map(format_restore_summary, self.clusters)

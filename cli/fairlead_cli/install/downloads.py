@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 from fairlead_cli.bringup.steps import MAX_PARALLEL_STEPS, cancel_on_exit
 from fairlead_cli.builder.upstream.docker_settings import parse_daemon_settings
 from fairlead_cli.builder.upstream.locations import MIRROR_VARIABLES
-from fairlead_cli.bundle.release import list_release_recipes
+from fairlead_cli.bundle.kubernetes_release import list_kubernetes_release_recipes
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.checks import DOWNLOAD_CHECK, Failure, check_build, require_no_failures
 from fairlead_cli.install.download_probes import DownloadSettings, Probe, Request, list_probes
@@ -73,7 +73,7 @@ def _find_blocked(images: ImageSupply) -> list[tuple[Probe, str]] | None:
     if "can_probe" not in values:
         return None
     variant = images.load_variant()
-    names = list_release_recipes(images.release, variant.recipes, only=images.names)
+    names = list_kubernetes_release_recipes(images.release, variant.recipes, only=images.names)
     probes = list(list_probes(variant, names, _parse_settings(values)))
     results: dict[Request, str] = {}
 

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from fairlead_cli.bringup.steps import ReportStatus
-from fairlead_cli.bundle.release import FLEET_IMAGES, STANDARD_IMAGES
+from fairlead_cli.bundle.kubernetes_release import FLEET_IMAGES, STANDARD_IMAGES
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
@@ -46,11 +46,11 @@ def read_fleet_needs(access: FleetAccess) -> ImageNeeds:
     return {max(releases, key=parse_version): CLUSTER_IMAGES} if releases else {}
 
 
-def adopt_fleet_release(images: ImageSupply, needs: ImageNeeds) -> ImageSupply:
+def adopt_fleet_kubernetes_release(images: ImageSupply, needs: ImageNeeds) -> ImageSupply:
     """Switch from the default Kubernetes version to the fleet's newest. A version that the user chose stays."""
     if images.is_default_release:
         for release in sorted(needs, key=parse_version, reverse=True):
-            if supply := images.switch_release(release):
+            if supply := images.switch_kubernetes_release(release):
                 return supply
     return images
 
@@ -72,7 +72,11 @@ def select_missing(images: ImageSupply, spec_yaml: str, access: FleetAccess) -> 
 
 def select_for_upgrade(images: ImageSupply, needs: ImageNeeds) -> ImageSupply:
     """Select the fleet's own images and those of all clusters, or every image if the clusters are unknown."""
-    return replace(adopt_fleet_release(images, needs), names=FLEET_IMAGES.union(*needs.values())) if needs else images
+    return (
+        replace(adopt_fleet_kubernetes_release(images, needs), names=FLEET_IMAGES.union(*needs.values()))
+        if needs
+        else images
+    )
 
 
 def add_other_release_steps(plan: Plan, images: ImageSupply, access: FleetAccess, needs: ImageNeeds) -> None:
@@ -131,7 +135,7 @@ def _list_other_supplies(plan: Plan, images: ImageSupply, needs: ImageNeeds) -> 
     """Return a supply for each other version, and add a note for each version that is not available."""
     supplies = []
     for release in sorted(needs.keys() - {images.release}):
-        if supply := images.switch_release(release):
+        if supply := images.switch_kubernetes_release(release):
             supplies.append(replace(supply, names=needs[release]))
         else:
             change = f"skip the images of Kubernetes {release}, which the fleet uses, because they need another bundle"

@@ -24,9 +24,9 @@ from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.variant import BuildVariant, ImageSource
 from fairlead_cli.bundle.docker_archive import stream_images
 from fairlead_cli.bundle.download import find_released_bundle
+from fairlead_cli.bundle.kubernetes_release import STANDARD_IMAGES, list_caveats, list_kubernetes_release_recipes
 from fairlead_cli.bundle.open_verified import open_verified_bundle
 from fairlead_cli.bundle.reader import Bundle
-from fairlead_cli.bundle.release import STANDARD_IMAGES, list_caveats, list_release_recipes
 from fairlead_cli.bundle.selection import filter_images
 from fairlead_cli.bundle.upload import import_images
 from fairlead_cli.images.progress import BuildProgress, StepReporter
@@ -87,7 +87,7 @@ class ImageSupply:
     def _opened(self) -> Bundle | None:
         return self.bundle.opened if self.bundle else None
 
-    def switch_release(self, release: str) -> ImageSupply | None:
+    def switch_kubernetes_release(self, release: str) -> ImageSupply | None:
         """Return the supply of another Kubernetes version, or None if that version is not available."""
         try:
             return None if self.has_fixed_bundle else choose_images(self.server, None, release, self.source)
@@ -112,7 +112,7 @@ class ImageSupply:
         if "controller" in self.names:
             return BUILD_DISK_KIB
         variant = self.load_variant()
-        names = list_release_recipes(self.release, variant.recipes, only=self.names)
+        names = list_kubernetes_release_recipes(self.release, variant.recipes, only=self.names)
         planned = plan_builds(variant, names, lambda _: False)
         modules = {item.module for item in list_needed_binaries(variant, planned) if not variant.find_download(item)}
         cost = estimate_cost(variant, planned, modules, cpus=1)
@@ -220,7 +220,7 @@ def choose_images(
         return ImageSupply(server, bundle, bundle.opened.document.release)
     recipes = load_recipes(shipped_files.ROOT, release)
     chosen = release or recipes.release
-    list_release_recipes(chosen, recipes)  # raises for an unsupported version
+    list_kubernetes_release_recipes(chosen, recipes)  # raises for an unsupported version
     released = None if source else find_released_bundle(chosen, server.facts.platform)
     bundle = BundleSource(released, is_released=True) if released else None
     return ImageSupply(server, bundle, chosen, source, is_default_release=not release)

@@ -32,7 +32,7 @@ from fairlead_cli.install.https import (
     require_accepted_email,
 )
 from fairlead_cli.install.image_needs import (
-    adopt_fleet_release,
+    adopt_fleet_kubernetes_release,
     check_controller_version,
     read_fleet_needs,
     select_missing,
@@ -223,7 +223,7 @@ class Installation:
         self._used_networks = read_used_networks(self.servers, self.address)
 
     def _choose_release(self) -> None:
-        self.images = adopt_fleet_release(self.images, read_fleet_needs(self.access))
+        self.images = adopt_fleet_kubernetes_release(self.images, read_fleet_needs(self.access))
 
     def _choose_spec(self) -> None:
         self._https = None

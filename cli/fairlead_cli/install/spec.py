@@ -87,7 +87,7 @@ def render_spec(
     return "\n".join(lines) + "\n"
 
 
-def read_name_and_release(path: Path, name: str, release: str) -> tuple[str, str]:
+def read_name_and_kubernetes_release(path: Path, name: str, release: str) -> tuple[str, str]:
     """Return the cluster's name and Kubernetes version from the options and an existing spec, which must agree."""
     if name and not _NAME_PATTERN.fullmatch(name):
         raise Invalid(f"{name!r} is not a valid cluster name.", "Use up to 63 lowercase letters, digits and hyphens.")

@@ -13,7 +13,7 @@ from pathlib import Path
 from fairlead_cli.bringup.kubectl import find_kubectl
 from fairlead_cli.bringup.steps import ReportStatus, SetupStep, StepAction, StepCheck
 from fairlead_cli.builder.estimate import BuildCost
-from fairlead_cli.bundle.release import RESTIC
+from fairlead_cli.bundle.kubernetes_release import RESTIC
 from fairlead_cli.lab import cluster, egress_guard, first_pod, install, ipv6, kubectl, network, product_cli, servers
 from fairlead_cli.lab.controller import group, postgres, process, registry_binary, restic_binary
 from fairlead_cli.lab.host import docker, engine, machine

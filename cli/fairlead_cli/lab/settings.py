@@ -38,7 +38,7 @@ def resolve_lab(
             f"`{Lab(name).format_command('down')}`",
         )
     control_plane_count = control_planes if control_planes is not None else load_control_plane_count(name)
-    release = kubernetes or load_release(name)
+    release = kubernetes or load_kubernetes_release(name)
     controller_count = controllers if controllers is not None else load_controller_count(name)
     lab = Lab(name, count, zones, docker or load_docker_version(name), release, control_plane_count, controller_count)
     _check_controller_count(lab)
@@ -104,7 +104,7 @@ def load_docker_version(name: str) -> DockerVersion:
         return DockerVersion.DEBIAN
 
 
-def load_release(name: str) -> str:
+def load_kubernetes_release(name: str) -> str:
     """Return the saved Kubernetes release, or an empty string if none was requested."""
     try:
         return Lab(name).release_file.read_text(encoding="ascii").strip()

@@ -61,7 +61,7 @@ def format_cluster(cluster: clusters_pb2.Cluster, now: float) -> str:
         "\n".join(add_concerns_heading(format_concerns([*cluster.concerns, *cluster.backups.concerns]))),
         format_components_table(cluster) if cluster.components else "",
         format_addons_table([cluster]),
-        format_releases_table([cluster]),
+        format_helm_releases_table([cluster]),
     ]
     return "\n\n".join(filter(None, sections))
 
@@ -86,7 +86,7 @@ def format_addons_table(clusters: Sequence[clusters_pb2.Cluster]) -> str:
     return format_table(("CLUSTER", "ADD-ON", "STATE", "MESSAGE"), rows) if rows else ""
 
 
-def format_releases_table(clusters: Sequence[clusters_pb2.Cluster]) -> str:
+def format_helm_releases_table(clusters: Sequence[clusters_pb2.Cluster]) -> str:
     """Format a table of the clusters' Helm releases, or return an empty string if there are none.
 
     The log of a failed hook follows the row of its release.

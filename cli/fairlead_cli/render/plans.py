@@ -10,8 +10,8 @@ from itertools import groupby
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.render.console import colorize
 from fairlead_cli.render.findings import format_finding_counts, format_findings, has_errors
+from fairlead_cli.render.helm_plans import format_helm_release_plans
 from fairlead_cli.render.impacts import BACKUP_SCHEDULE_CHANGED, format_impacts
-from fairlead_cli.render.release_plans import format_release_plans
 from fairlead_wire.display.fleet_summary import format_count
 from fairlead_wire.display.formatting import get_short_name
 
@@ -81,7 +81,7 @@ def format_plan_changes(plan: clusters_pb2.PlanClusterResponse) -> list[str]:
         lines += ["", f"  {colorize(node, 'bold')}", *(line for move in moves for line in _format_move(move))]
     return [
         *lines,
-        *format_release_plans(plan.releases),
+        *format_helm_release_plans(plan.releases),
         *_format_image_changes(_list_unshown_image_changes(plan) if is_upgrade else plan.image_changes),
         *(("", *format_upgrade(plan.upgrade)) if is_upgrade else ()),
         "",

@@ -14,13 +14,13 @@ import structlog
 from fairlead_controller.api import access
 from fairlead_controller.api.access import AccessRule, CallContext, ClusterScope
 from fairlead_controller.api.subjects import describe_subject, find_resource_cluster, list_resource_names, read_subject
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.grpc_server.values import check_request
 from fairlead_controller.model.security.credentials import track_certificate
 from fairlead_controller.model.user import User
 from fairlead_controller.pki.users import record_certificate_holder
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Denied, FairleadError, Unreachable
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.audit_chain import OUTCOME_ABANDONED, OUTCOME_DONE, OUTCOME_REQUESTED, AuditLine

@@ -14,9 +14,9 @@ from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.backups.status import ScheduleHistory
 from fairlead_controller.backups.storages import FleetBucket
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.concurrency.feed import ChangeFeed
+from fairlead_controller.concurrency.loop_lag import LoopLagMonitor
 from fairlead_controller.image_recovery.holder_images import HolderImages
-from fairlead_controller.loop_lag import LoopLagMonitor
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
@@ -26,7 +26,10 @@ from fairlead_controller.model.security.credentials import Credential
 from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
-from fairlead_controller.ports import (
+from fairlead_controller.reconcile.agent_upgrades import AgentUpgrader
+from fairlead_controller.store.port import Store
+from fairlead_controller.volumes.manager import VolumeManager
+from fairlead_controller.wiring.ports import (
     Clock,
     ControllerBackups,
     Endpoints,
@@ -38,9 +41,6 @@ from fairlead_controller.ports import (
     Relays,
     Sessions,
 )
-from fairlead_controller.reconcile.agent_upgrades import AgentUpgrader
-from fairlead_controller.store.port import Store
-from fairlead_controller.volumes.manager import VolumeManager
 
 
 def get_agent_image() -> str:

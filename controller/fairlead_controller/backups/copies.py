@@ -16,7 +16,7 @@ from fairlead_controller.backups.policy.listings import add_copy, remove_copy
 from fairlead_controller.backups.records import SnapshotRecords, build_not_found_error, describe_place
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.model.event import Event
-from fairlead_controller.ports import SnapshotStorage
+from fairlead_controller.wiring.ports import SnapshotStorage
 from fairlead_wire.errors import FairleadError, Overdue, Refused, Unreachable
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.protocol.snapshots import RELAY_TARGET

@@ -114,7 +114,7 @@ class SnapshotCreator:
             self._scanner.expect(name, kind)
             raise
         finally:
-            self._records.release_name(name)
+            self._records.free_name(name)
             self._scanner.invalidate(cluster.name, node.id)
         return record
 

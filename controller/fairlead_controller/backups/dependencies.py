@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.model.backups.snapshot import CopyLocation
-from fairlead_controller.ports import (
+from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import (
     Clock,
     Instructions,
     Reconciler,
@@ -17,7 +18,6 @@ from fairlead_controller.ports import (
     SnapshotStorage,
     SnapshotStorages,
 )
-from fairlead_controller.store.port import Store
 
 
 @dataclass(frozen=True)

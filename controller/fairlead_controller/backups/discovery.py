@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterable
 import structlog
 
 from fairlead.agent.v1 import session_pb2, snapshots_pb2
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.policy.listings import Listing
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.backups.records import SnapshotRecords
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotKind, SnapshotRecord
-from fairlead_controller.ports import SnapshotStorage
+from fairlead_controller.wiring.ports import SnapshotStorage
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.snapshots import Snapshot, parse_cluster_name

@@ -83,7 +83,7 @@ class SnapshotImporter:
             record = add_copy(replace(record, secret_key_ids=scanner.key_ids), _CONTROLLER_COPY, key_id)
             await self._records.add(record, _build_event(record, f"Imported etcd snapshot {name}.", principal))
         finally:
-            self._records.release_name(name)
+            self._records.free_name(name)
         return record
 
     async def _add_copy(self, record: SnapshotRecord, chunks: AsyncIterator[bytes], principal: str) -> SnapshotRecord:

@@ -25,16 +25,16 @@ from math import inf
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.creation import NotReadyError
 from fairlead_controller.backups.discovery import NodeScanner
 from fairlead_controller.backups.policy.jobs import Job, JobKind, plan_jobs
 from fairlead_controller.backups.policy.retries import QueueRetries
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.backups.records import SnapshotRecords
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.backups.snapshot import BackupFailure, BackupStep, CopyLocation
 from fairlead_controller.model.event import Event
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError
 
 _log = structlog.get_logger(__name__)
@@ -156,10 +156,10 @@ class BackupLoop:
         failed = {job for queue in self._queues.values() for job in queue.retries.failed_jobs}
         jobs = plan_jobs(state, self._services.scanner.get_scanned_ids(self._cluster), failed)
         self._start_jobs(state, jobs)
-        self._release_waiters(waiters, jobs)
+        self._wake_waiters(waiters, jobs)
         return self._compute_next_round(state)
 
-    def _release_waiters(self, waiters: Sequence[_Waiter], jobs: Sequence[Job]) -> None:
+    def _wake_waiters(self, waiters: Sequence[_Waiter], jobs: Sequence[Job]) -> None:
         outstanding = [job for job in jobs if self._queues[job.queue].is_outstanding(job)]
         for waiter in waiters:
             if not any(map(waiter.matches, outstanding)):

@@ -11,7 +11,6 @@ from functools import partial
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.controller_space import ControllerSpace
 from fairlead_controller.backups.copies import SnapshotCopies
 from fairlead_controller.backups.creation import SnapshotCreator
@@ -30,6 +29,7 @@ from fairlead_controller.backups.replica_discovery import ReplicaScanner
 from fairlead_controller.backups.status import BackupStatusReader
 from fairlead_controller.backups.upgrade_worker import UpgradeServices, UpgradeWorker
 from fairlead_controller.backups.verification import SnapshotResult, SnapshotVerifier
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.backups.snapshot import (
     BackupStatus,
     CopyLocation,

@@ -11,8 +11,8 @@ from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.placement.quorum import get_healthy_member_ids
-from fairlead_controller.ports import Sessions
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import Sessions
 from fairlead_wire.display.formatting import format_size
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.reasons import Reason

@@ -15,7 +15,7 @@ from fairlead_controller.backups.policy.replicas import MAX_CANDIDATES, list_end
 from fairlead_controller.backups.policy.schedule import CLOCK_TOLERANCE_SECONDS, SnapshotPeriod
 from fairlead_controller.backups.policy.space import list_evictable
 from fairlead_controller.backups.policy.state import BackupState
-from fairlead_controller.copy_holders import find_own_node, read_copy_placement
+from fairlead_controller.fleet_state.copy_holders import find_own_node, read_copy_placement
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import NodeRole
@@ -63,7 +63,7 @@ class SnapshotRecords:
         return replace(state, disks={node_id: usage.disks for node_id, usage in usages.items() if usage})
 
     async def reserve_name(self, cluster: str) -> str:
-        """Return an unused name for a new snapshot, which the caller must pass to `release_name`.
+        """Return an unused name for a new snapshot, which the caller must pass to `free_name`.
 
         Names have a resolution of one second, so the next free second is used, even after a deletion.
         """
@@ -76,7 +76,7 @@ class SnapshotRecords:
         self._reserved.add(name)
         return name
 
-    def release_name(self, name: str) -> None:
+    def free_name(self, name: str) -> None:
         """End the reservation of a name, after its record was stored or the attempt failed."""
         self._reserved.discard(name)
 

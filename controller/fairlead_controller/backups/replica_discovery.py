@@ -13,13 +13,13 @@ from math import inf
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.discovery import LIST_TIMEOUT_SECONDS, RESCAN_SECONDS, index_valid_records
 from fairlead_controller.backups.policy.listings import Listing
 from fairlead_controller.backups.policy.replicas import MAX_CANDIDATES
 from fairlead_controller.backups.records import SnapshotRecords
-from fairlead_controller.copy_holders import read_copy_placement
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.fleet_state.copy_holders import read_copy_placement
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError

@@ -16,12 +16,12 @@ from fairlead_controller.backups.objects.leased import LeasedStore
 from fairlead_controller.backups.objects.node import NodeStore
 from fairlead_controller.backups.objects.s3 import ATTEMPTS, S3Store
 from fairlead_controller.backups.stored_snapshots import SNAPSHOTS_DIR, StoredSnapshots, is_snapshot_file
-from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve, read_node_reserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve, get_default_reserve, read_node_reserve
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotSpace
-from fairlead_controller.ports import Instructions, SnapshotStorage
 from fairlead_controller.store.encryption import BackupKey
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import Instructions, SnapshotStorage
 from fairlead_wire.errors import FairleadError
 
 _log = structlog.get_logger(__name__)

@@ -12,16 +12,16 @@ from functools import partial
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.creation import SnapshotCreator
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import build_slowness_check, require_cluster
 from fairlead_controller.backups.policy.upgrades import UpgradeStep, find_reusable_snapshot, find_upgrade_step
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords
 from fairlead_controller.backups.rehearsal import Rehearser
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.rolling_operation import RollingOperation
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Unreachable

@@ -10,7 +10,6 @@ from functools import partial
 import structlog
 
 from fairlead.agent.v1 import actions_pb2, session_pb2, verification_pb2
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.copies import SnapshotCopies
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.discovery import NodeScanner
@@ -23,6 +22,7 @@ from fairlead_controller.backups.members import (
 from fairlead_controller.backups.policy.state import VERIFICATION_SIZE_FACTOR, build_node_copy
 from fairlead_controller.backups.records import SYSTEM, SnapshotRecords, build_not_found_error
 from fairlead_controller.backups.secret_keys import build_missing_keys_error, read_sandbox_config, read_snapshot_keys
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.backups.snapshot import SnapshotCopy, SnapshotRecord, Verification
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node

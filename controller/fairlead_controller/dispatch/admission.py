@@ -159,7 +159,7 @@ def _check_name_is_free(repositories: Repositories, token: TokenRecord, facts: F
     """Raise `Exists` if another node has the hostname and the applicant cannot take over that node."""
     name = facts.hostname
     existing = repositories.nodes.get_by_name(name)
-    if existing is not None and not _can_take_over(repositories, token, facts, existing):
+    if existing is not None and not _can_replace_node(repositories, token, facts, existing):
         raise Exists(
             f"A node named {name!r} (ID {existing.id}) is already enrolled with a different key.",
             f"If this server was reinstalled or replaces that node, run `fairlead node forget {name}`, then run "
@@ -167,7 +167,7 @@ def _check_name_is_free(repositories: Repositories, token: TokenRecord, facts: F
         )
 
 
-def _can_take_over(repositories: Repositories, token: TokenRecord, facts: Facts, existing: Node) -> bool:
+def _can_replace_node(repositories: Repositories, token: TokenRecord, facts: Facts, existing: Node) -> bool:
     """Return whether the applicant may replace a node of the same name in a restored database.
 
     The applicant may be the server that has used this name since the backup. Until the restore is confirmed, the stored
@@ -182,7 +182,7 @@ def _can_take_over(repositories: Repositories, token: TokenRecord, facts: Facts,
     return facts.address == existing.address or (fleet is not None and fleet.restored_at > 0)
 
 
-def _take_over_node(repositories: Repositories, existing: Node, node: Node) -> Node:
+def _replace_node(repositories: Repositories, existing: Node, node: Node) -> Node:
     """Delete the existing node and move its claim to the new node.
 
     The node ID changes, so the old node's certificate stops working.
@@ -219,7 +219,7 @@ def _enroll_node(
         token_id=token.id,
     )
     if (existing := repositories.nodes.get_by_name(node.name)) is not None:
-        node = _take_over_node(repositories, existing, node)
+        node = _replace_node(repositories, existing, node)
     repositories.tokens.use(token.id, node.id, asked_at or now)
     _record_enrollment_events(repositories, token, node, now)
     return node

@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 
-from fairlead_controller.events import make_observation_event
+from fairlead_controller.fleet_state.events import make_observation_event
 from fairlead_controller.model.event import Event
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.kubernetes.annotations import get_object_policy
-from fairlead_wire.kubernetes.helm_releases import is_release
+from fairlead_wire.kubernetes.helm_releases import is_helm_release
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.task import TaskState
 
@@ -113,7 +113,7 @@ def _find_plain_objects(assignment: Assignment) -> set[str]:
     return {
         spec.name
         for spec in assignment.objects
-        if not is_release(spec.name) and get_object_policy(spec).owner and not get_object_policy(spec).is_awaited
+        if not is_helm_release(spec.name) and get_object_policy(spec).owner and not get_object_policy(spec).is_awaited
     }
 
 

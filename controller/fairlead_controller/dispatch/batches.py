@@ -19,7 +19,7 @@ from typing import Generic, TypeVar
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_wire.errors import FairleadError, Unreachable
 
 _log = structlog.get_logger(__name__)

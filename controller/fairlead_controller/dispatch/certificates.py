@@ -8,11 +8,11 @@ from typing import Any
 
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceServicer
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.dispatch.enrollment import renew_node_certificate
 from fairlead_controller.dispatch.seeds import SeedRegistry
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT, authenticate_node
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FLEET
@@ -22,8 +22,8 @@ from fairlead_controller.pki.cluster import sign_planned_certificate
 from fairlead_controller.pki.fleet_ca import issue_seed_certificate
 from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.pki.signing import IssueStamp
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Refused
 from fairlead_wire.protocol.assignment import Assignment
 

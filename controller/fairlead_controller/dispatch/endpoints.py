@@ -16,14 +16,14 @@ from functools import lru_cache, partial
 import structlog
 
 from fairlead.agent.v1 import endpoints_pb2 as pb
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.session import Session
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node_endpoints import AgentEndpoints, NodeEndpointState, assess_connected_agent
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.endpoints import MAX_ENDPOINTS, Endpoint, select_valid

@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from fairlead.agent.v1 import enrollment_pb2 as pb
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceServicer
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.admission import REJOIN_HINT, Applicant, admit_applicant
 from fairlead_controller.dispatch.endpoints import encode_endpoints
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.caller import check_not_forgotten, get_peer_address
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
@@ -28,8 +28,8 @@ from fairlead_controller.pki.fleet_ca import issue_node_certificate
 from fairlead_controller.pki.fleet_trust import read_trust, record_issuance
 from fairlead_controller.pki.signing import IssueStamp, PublicKey, read_expiry
 from fairlead_controller.plan.rollout.fleet_ca import choose_node_issuer
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Denied, Invalid, Unreachable
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Facts

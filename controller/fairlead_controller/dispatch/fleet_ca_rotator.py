@@ -21,9 +21,9 @@ from functools import partial
 import structlog
 
 from fairlead.agent.v1 import fleet_trust_pb2
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.session import Session
 from fairlead_controller.dispatch.sessions import SessionRegistry
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.security.fleet_ca import (
     AgentCaReport,
@@ -34,8 +34,8 @@ from fairlead_controller.model.security.fleet_ca import (
 )
 from fairlead_controller.pki.fleet_trust import FleetTrust, FleetTrustCache
 from fairlead_controller.plan.rollout.fleet_ca import FleetMembers, advance_rotation, is_reissue_due, is_settled
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError
 
 ROUND_SECONDS = 0.5

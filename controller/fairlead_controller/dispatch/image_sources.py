@@ -12,7 +12,7 @@ from fairlead.agent.v1 import images_pb2
 from fairlead_controller.model.fleet_image import FleetImage, ImageInventory
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.plan import catalog
-from fairlead_controller.ports import FleetImages
+from fairlead_controller.wiring.ports import FleetImages
 
 
 def build_image_sources(

@@ -8,7 +8,7 @@ from fairlead.agent.v1 import inspection_pb2
 from fairlead.agent.v1 import session_pb2 as pb
 from fairlead_controller.dispatch.instructions import InstructionExecutor
 from fairlead_controller.model.preflight import InspectionResult
-from fairlead_controller.ports import Clock, SessionOver
+from fairlead_controller.wiring.ports import Clock, SessionOver
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.inspection import InspectHost, Inspection
 

@@ -9,7 +9,7 @@ from fairlead_controller.dispatch.relay_pipe import AGENT_LOG_HINT
 from fairlead_controller.dispatch.session import Session
 from fairlead_controller.dispatch.sessions import SessionRegistry
 from fairlead_controller.grpc_server.wait_notices import announce_wait
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Overdue, Refused, Unreachable
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.reasons import Reason

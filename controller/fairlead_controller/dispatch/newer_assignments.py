@@ -11,10 +11,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
 from fairlead.agent.v1 import session_pb2 as pb
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.dispatch.session import Session
-from fairlead_controller.ports import AheadAgent
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import AheadAgent
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.assignment import Assignment, Increment, apply_increment
 from fairlead_wire.protocol.codec import from_message

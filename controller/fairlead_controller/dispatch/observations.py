@@ -23,15 +23,15 @@ from types import MappingProxyType
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.agent_updates import AgentEvent, ObservationChange, write_updates
 from fairlead_controller.dispatch.batches import is_outage
 from fairlead_controller.dispatch.returning_nodes import ReturningNodes
-from fairlead_controller.events import CauseTracker
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.fleet_state.events import CauseTracker
 from fairlead_controller.model.invalidation import can_discard_on_retry
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.protocol.assignment import Observation, Subject
 
 _log = structlog.get_logger(__name__)

@@ -21,8 +21,8 @@ from fairlead.agent.v1.session_pb2_grpc import RelayServiceServicer
 from fairlead_controller.dispatch.relay_pipe import AGENT_LOG_HINT, BufferedRelayPipe
 from fairlead_controller.dispatch.sessions import SessionRegistry
 from fairlead_controller.grpc_server.caller import authenticate_node
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Denied, Invalid, Unreachable
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.reasons import Reason

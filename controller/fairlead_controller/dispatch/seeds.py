@@ -16,18 +16,18 @@ from typing import Protocol
 import structlog
 
 from fairlead.agent.v1 import images_pb2
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.dispatch.image_sources import build_image_sources
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.seed import NO_SEED, Seed
 from fairlead_controller.plan.catalog import REGISTRY_IMAGE
 from fairlead_controller.plan.placement.seeds import choose_seeds, get_zone, rank_by_enrollment
-from fairlead_controller.ports import Clock, FleetImages
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import Clock, FleetImages
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.protocol.codec import to_message
 

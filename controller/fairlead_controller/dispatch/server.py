@@ -12,6 +12,7 @@ from fairlead.agent.v1.session_pb2_grpc import (
     add_RelayServiceServicer_to_server,
     add_SessionServiceServicer_to_server,
 )
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.certificates import CertificateService
 from fairlead_controller.dispatch.endpoints import EndpointPublisher
 from fairlead_controller.dispatch.enrollment import EnrollmentService
@@ -21,10 +22,9 @@ from fairlead_controller.dispatch.observations import BATCH_DELAY_SECONDS, Obser
 from fairlead_controller.dispatch.relays import RelayRegistry, RelayService
 from fairlead_controller.dispatch.session_service import SessionService
 from fairlead_controller.dispatch.sessions import SessionRegistry, SessionSettings
-from fairlead_controller.events import CauseTracker
-from fairlead_controller.feed import ChangeFeed
-from fairlead_controller.ports import Clock, FleetImages, Reconciler
+from fairlead_controller.fleet_state.events import CauseTracker
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import Clock, FleetImages, Reconciler
 
 
 @dataclass(frozen=True)

@@ -22,7 +22,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from fairlead.agent.v1 import images_pb2, session_pb2
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.agent_updates import write_unreachable_nodes
 from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.dispatch.handshake import (
@@ -39,11 +40,10 @@ from fairlead_controller.dispatch.seeds import SeedRegistry
 from fairlead_controller.dispatch.session import SendSlots, Session
 from fairlead_controller.dispatch.slow_nodes import SlowNodes
 from fairlead_controller.dispatch.usage import UsageCache
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT
 from fairlead_controller.model.seed import Seed
-from fairlead_controller.ports import AheadAgent, Clock, FleetImages
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import AheadAgent, Clock, FleetImages
 from fairlead_wire.protocol.assignment import Assignment, Observation
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow

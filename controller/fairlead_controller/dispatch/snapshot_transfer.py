@@ -10,8 +10,8 @@ import grpc
 from fairlead.agent.v1 import snapshots_pb2, snapshots_pb2_grpc
 from fairlead_controller.grpc_server.caller import authenticate_node
 from fairlead_controller.model.node import NodeRole
-from fairlead_controller.ports import Backups
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Backups
 from fairlead_wire.errors import Denied, Invalid
 from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.util.streams import closing_stream

@@ -15,7 +15,7 @@ from importlib.metadata import version
 import structlog
 
 from fairlead.agent.v1 import images_pb2, session_pb2
-from fairlead_controller.copy_holders import CopyPlacement, read_copy_placement
+from fairlead_controller.fleet_state.copy_holders import CopyPlacement, read_copy_placement
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.fleet_image import ImageInventory
@@ -23,8 +23,8 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import choose_pins, resolve_node_image
 from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
-from fairlead_controller.ports import Clock, FleetImages, Instructions, Sessions
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock, FleetImages, Instructions, Sessions
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.images.references import normalize_reference
@@ -58,7 +58,7 @@ def list_spare_images(inventory: ImageInventory, clusters: Sequence[Cluster], pl
         references += [resolve_node_image(tag, cluster.image_pins, platform) for tag in cluster.image_pins]
     for cluster in clusters:  # after an import, the next apply needs other builds
         if catalog.is_supported(release := cluster.spec.spec.kubernetes):
-            pins = choose_pins(catalog.get_release(release), None, inventory.get_platform_images)
+            pins = choose_pins(catalog.get_kubernetes_release(release), None, inventory.get_platform_images)
             references += [resolve_node_image(tag, pins, platform) for tag in pins]
     return tuple(name for name in dict.fromkeys(map(normalize_reference, references)) if name in available)
 

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from fairlead.agent.v1 import images_pb2
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.fleet_image import FleetImage
-from fairlead_controller.ports import RelayPipe, Relays
+from fairlead_controller.wiring.ports import RelayPipe, Relays
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
 

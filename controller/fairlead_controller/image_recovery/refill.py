@@ -24,7 +24,7 @@ from fairlead_controller.image_recovery.batches import group_by_urgency, split_i
 from fairlead_controller.image_recovery.node_exports import copy_missing_blobs, find_node_images
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.fleet_image import FleetImage
-from fairlead_controller.ports import Relays
+from fairlead_controller.wiring.ports import Relays
 from fairlead_wire.errors import FairleadError
 
 POLL_SECONDS = 0.5

@@ -14,8 +14,8 @@ from fairlead_controller.pki.signing import (
     IssueStamp,
     sign_certificate,
 )
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Missing
 from fairlead_wire.protocol.assignment import CertificateSpec
 

@@ -24,8 +24,8 @@ from fairlead_controller.pki.signing import (
     generate_ca,
     read_key_identifier,
 )
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.kubernetes.encryption import compute_key_id
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 

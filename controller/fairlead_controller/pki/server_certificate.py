@@ -10,7 +10,7 @@ from fairlead_controller.model.fleet import CaRecord
 from fairlead_controller.model.security.credentials import Credential, CredentialKind, Renewer
 from fairlead_controller.pki.fleet_ca import SERVER_VALIDITY_DAYS, issue_server_certificate
 from fairlead_controller.pki.signing import BACKDATE_PERIOD, IssueStamp, read_expiry
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 

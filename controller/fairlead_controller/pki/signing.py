@@ -18,7 +18,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fairlead_controller.model.fleet import CaRecord
 from fairlead_controller.model.security.keys import BACKDATE_SECONDS
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.identity import encode_certificate_pem, encode_key_pem, generate_key, load_key
 

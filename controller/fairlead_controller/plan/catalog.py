@@ -73,7 +73,7 @@ CRI_DOCKER_API = "1.46"
 
 
 @dataclass(frozen=True)
-class Release:
+class KubernetesRelease:
     """A Kubernetes version and its images. `images` maps a component or add-on workload to an image reference."""
 
     version: str
@@ -84,17 +84,17 @@ class Release:
         return self.images[component]
 
 
-class UnknownRelease(LookupError):
+class UnknownKubernetesRelease(LookupError):
     """The requested Kubernetes version is not in the catalog. The message lists the supported versions."""
 
 
-def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release:
+def _build_kubernetes_release(version: str, etcd: str, coredns: str, pause: str) -> KubernetesRelease:
     """Build a release from its Kubernetes version and the image tags of etcd, CoreDNS and pause."""
     upstream = {
         component: f"registry.k8s.io/{component}:{version}"
         for component in (APISERVER, CONTROLLER_MANAGER, SCHEDULER, KUBE_PROXY)
     }
-    return Release(
+    return KubernetesRelease(
         version,
         upstream
         | {
@@ -114,12 +114,12 @@ def _build_release(version: str, etcd: str, coredns: str, pause: str) -> Release
     )
 
 
-RELEASES: Mapping[str, Release] = {
+RELEASES: Mapping[str, KubernetesRelease] = {
     release.version: release
     for release in (
-        _build_release("v1.36.8", etcd="3.6.18-0", coredns="v1.14.7", pause="3.10.2"),
-        _build_release("v1.37.2", etcd="3.7.3-0", coredns="v1.14.7", pause="3.10.2"),
-        _build_release("v1.37.3", etcd="3.7.3-0", coredns="v1.14.7", pause="3.10.2"),
+        _build_kubernetes_release("v1.36.8", etcd="3.6.18-0", coredns="v1.14.7", pause="3.10.2"),
+        _build_kubernetes_release("v1.37.2", etcd="3.7.3-0", coredns="v1.14.7", pause="3.10.2"),
+        _build_kubernetes_release("v1.37.3", etcd="3.7.3-0", coredns="v1.14.7", pause="3.10.2"),
     )
 }
 """The tested releases by version, oldest first. To add one, see deploy/images/README.md.
@@ -160,7 +160,7 @@ def is_public_image(reference: str) -> bool:
     if reference in _BUNDLED_IMAGES:
         return not is_own_image(reference)
     tag = reference.rpartition(":")[2]
-    return is_supported(tag) and reference in get_release(tag).images.values()
+    return is_supported(tag) and reference in get_kubernetes_release(tag).images.values()
 
 
 def is_supported(version: str) -> bool:
@@ -169,11 +169,11 @@ def is_supported(version: str) -> bool:
     return bool(re.fullmatch("0|[1-9][0-9]{0,2}", patch) and list_minor_releases(minor))
 
 
-def get_release(version: str, edition: Edition = LATEST_EDITION) -> Release:
-    """Return a Kubernetes version with the images of an edition. Raise `UnknownRelease` if it is not supported."""
+def get_kubernetes_release(version: str, edition: Edition = LATEST_EDITION) -> KubernetesRelease:
+    """Return a Kubernetes version with the images of an edition. Raises `UnknownKubernetesRelease`."""
     if not is_supported(version):
         minors = " or ".join(dict.fromkeys(map(get_minor_version, RELEASES)))
-        raise UnknownRelease(
+        raise UnknownKubernetesRelease(
             f"Kubernetes version {version} is not supported. Use any patch of {minors}, such as {', '.join(RELEASES)}."
         )
     # The oldest release is the template, so that a newly tested patch changes no image of a running cluster.
@@ -183,23 +183,23 @@ def get_release(version: str, edition: Edition = LATEST_EDITION) -> Release:
     for replaced_in in sorted(_IMAGES_BEFORE_EDITION, reverse=True):
         if edition < replaced_in:
             images |= _IMAGES_BEFORE_EDITION[replaced_in]
-    return Release(version, images)
+    return KubernetesRelease(version, images)
 
 
-def get_cluster_release(cluster: Cluster, version: str = "") -> Release:
+def get_cluster_release(cluster: Cluster, version: str = "") -> KubernetesRelease:
     """Return the images of a revision, for its own Kubernetes version or for `version`.
 
     These are the images of its edition, unless a restore has pinned a later edition's image in place of a lost one.
     """
-    release = get_release(version or cluster.spec.spec.kubernetes, cluster.edition)
+    release = get_kubernetes_release(version or cluster.spec.spec.kubernetes, cluster.edition)
     images = dict(release.images)
     for edition, replaced in _IMAGES_BEFORE_EDITION.items():
         if edition > cluster.edition:
-            later = get_release(release.version, edition).images
+            later = get_kubernetes_release(release.version, edition).images
             for name in replaced:
                 if images[name] not in cluster.image_pins and later[name] in cluster.image_pins:
                     images[name] = later[name]
-    return Release(release.version, images)
+    return KubernetesRelease(release.version, images)
 
 
 def list_omitted_components(network: Network) -> tuple[str, ...]:

@@ -8,14 +8,14 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from fairlead_controller.config import FLEET_PORT, format_endpoint
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetAddresses, FleetRecord
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.setup import make_local_audit_line, read_fleet_and_ca
 from fairlead_controller.store import opening
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.config import FLEET_PORT, format_endpoint
+from fairlead_controller.wiring.ports import Clock
 
 
 def check_host(host: str) -> None:

@@ -23,7 +23,6 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.user import User
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import drill
 from fairlead_controller.process.address import store_address
 from fairlead_controller.process.postgres_restore import PostgresRestore
@@ -44,6 +43,7 @@ from fairlead_controller.store.sqlite import backup as sqlite_backup
 from fairlead_controller.store.sqlite import restore as sqlite_restore
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
 from fairlead_controller.store.sqlite_store import SqliteStore, require_database
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Exists, FairleadError, Missing, Refused
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -71,7 +71,7 @@ class RestoreResult:
 
 
 @dataclass(frozen=True)
-class Takeover:
+class TakeoverTarget:
     """The node on which the controller is restored, and the highest fleet generation that its agent has seen."""
 
     node_id: str
@@ -89,7 +89,7 @@ class _Restore:
     address: str
     scratch_dir: Path
     is_drill: bool
-    takeover: Takeover | None
+    takeover: TakeoverTarget | None
     downloaded_from: S3Settings | None
 
 
@@ -174,7 +174,7 @@ async def restore_with_lock_held(
     address: str,
     url_file: Path | None = None,
     is_drill: bool = False,
-    takeover: Takeover | None = None,
+    takeover: TakeoverTarget | None = None,
     downloaded_from: S3Settings | None = None,
 ) -> RestoreResult:
     """Prepare a database backup in a scratch directory, and then replace the controller's database with it."""

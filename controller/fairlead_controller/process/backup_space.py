@@ -12,7 +12,7 @@ from pathlib import Path
 
 import structlog
 
-from fairlead_controller.disk_reserve import DiskReserve, read_controller_reserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve, read_controller_reserve
 from fairlead_controller.store.port import Store
 from fairlead_controller.store.sqlite.backup import list_superseded_backups
 from fairlead_wire.protocol.disk_margin import MIN_MARGIN_BYTES

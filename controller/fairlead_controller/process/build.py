@@ -9,16 +9,16 @@ from fairlead_controller.api.dependencies import ApiDependencies, get_agent_imag
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.backups.storages import FleetBucket
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.server import Dispatch
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.plan.validation.component_options import SchemaLookup
-from fairlead_controller.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.store.port import Store
 from fairlead_controller.web.site import DashboardSite
+from fairlead_controller.wiring.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 
 
 @dataclass(frozen=True)
@@ -71,7 +71,13 @@ def build_subsystems(
     feed = ChangeFeed()
     dispatch = Dispatch.build(store, feed, clock, images)
     reconciler = ClusterReconciler(
-        store, feed, clock, dispatch.sessions, dispatch.observations, dispatch.causes, dispatch.instructions
+        store=store,
+        feed=feed,
+        clock=clock,
+        sessions=dispatch.sessions,
+        observations=dispatch.observations,
+        causes=dispatch.causes,
+        instructions=dispatch.instructions,
     )
     backups = SnapshotManager(
         BackupDependencies(

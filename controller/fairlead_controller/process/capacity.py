@@ -77,7 +77,7 @@ class FullCollector:
         return True
 
 
-async def release_memory_forever(store: Store) -> None:
+async def trim_memory_forever(store: Store) -> None:
     """Periodically drop obsolete planning results and garbage, and return freed memory to the operating system."""
     thresholds = gc.get_threshold()
     collector = FullCollector()

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import structlog
 
-from fairlead_controller.activities import read_activities
+from fairlead_controller.fleet_state.activities import read_activities
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.backup_space import free_backup_space
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite import backup
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.task import compute_digest
 

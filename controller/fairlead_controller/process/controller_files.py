@@ -11,16 +11,16 @@ from pathlib import Path
 
 from fairlead_controller.backups.objects.encrypted import Header
 from fairlead_controller.backups.storages import FleetSnapshotStorages
-from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve, read_controller_reserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve, get_default_reserve, read_controller_reserve
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.disk_usage import ControllerDisk
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.process.image_sync import ImageSync
 from fairlead_controller.process.s3_backups import S3Backups
-from fairlead_controller.process.shared_dir import SharedDir, lock_images, take_over_shared_dir
+from fairlead_controller.process.shared_dir import SharedDir, claim_shared_dir, lock_images
 from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_controller.store.sqlite.backup import CopyableStore, DiskUsageMonitor
+from fairlead_controller.wiring.ports import Clock
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ async def open_controller_files(
     fleet = await store.read(lambda repositories: repositories.fleets.get())
     owner_id = fleet.owner_id if fleet else fleet_id
     header = Header(key.id, key.salt).encode()
-    await asyncio.to_thread(take_over_shared_dir, data_dir, shared.path, owner_id, check_lease, header)
+    await asyncio.to_thread(claim_shared_dir, data_dir, shared.path, owner_id, check_lease, header)
     stack.enter_context(lock_images(shared))
     read_reserve = await asyncio.to_thread(_choose_reserve, store, data_dir, shared.path)
     images = StoredImages(

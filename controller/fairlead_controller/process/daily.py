@@ -16,10 +16,10 @@ from typing import Protocol
 import structlog
 
 from fairlead_controller.model.event import Event
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.creation_times import correct_creation_times
 from fairlead_controller.process.history_expiry import DAY_SECONDS, expire_cluster_history, expire_fleet_history
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError
 
 _log = structlog.get_logger(__name__)

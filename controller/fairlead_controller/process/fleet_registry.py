@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from fairlead_controller.api.dependencies import get_agent_image
-from fairlead_controller.config import ServeConfig, format_endpoint
 from fairlead_controller.dispatch.endpoints import EndpointPublisher
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
 from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.pki.signing import IssueStamp
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.config import ServeConfig, format_endpoint
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.images.references import get_repository
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import encode_key_pem, generate_key

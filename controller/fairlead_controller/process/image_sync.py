@@ -53,19 +53,19 @@ class ImageSync:
     ) -> None:
         self._images = images
         self._check_lease = check_lease
-        self._is_takeover = has_standbys
+        self._is_failover = has_standbys
         self._layout = StorageLayout(images.directory)
 
-    def skip_takeover(self) -> None:
+    def keep_local_images(self) -> None:
         """Treat the local images as current, because the previous leader uploaded none."""
-        self._is_takeover = False
+        self._is_failover = False
 
     async def download_changes(self, objects: ObjectStore, indexes: list[BackupName], lineage: str) -> ImageIndex:
         """Apply the newest readable index, and return the registry's content. Raises `FairleadError`."""
         state = await asyncio.to_thread(self._read_state)
         local = await self._scan()
         for backup in reversed(select_lineage(indexes, lineage) or indexes):
-            self._is_takeover &= str(backup) != state.backup
+            self._is_failover &= str(backup) != state.backup
             if backup.lineage != lineage:
                 state = _SyncState()  # The later write of each tag wins, and no tag is deleted.
             try:
@@ -82,10 +82,10 @@ class ImageSync:
                 await self._download_blobs(objects, backup, index, manifests)
                 await self._images.change_links(partial(self._merge_links, state, index))
                 local = await self._scan()
-            if self._is_takeover:
+            if self._is_failover:
                 await self.record(backup, index)
             break
-        self._is_takeover = False
+        self._is_failover = False
         return local
 
     async def record(self, backup: BackupName, index: ImageIndex) -> None:
@@ -134,7 +134,7 @@ class ImageSync:
         ours = _list_tags(local)
         theirs = _list_tags(remote)
         root = self._layout.repositories_dir
-        merge = merge_tags(state.tags, ours, theirs) if self._is_takeover else TagMerge((), ())
+        merge = merge_tags(state.tags, ours, theirs) if self._is_failover else TagMerge((), ())
         lost = (name for name in theirs if name not in ours and root / name not in self._images.deleted_tags)
         return TagMerge((*merge.copied, *lost), merge.deleted)
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import structlog
 
-from fairlead_controller.config import LogFormat
+from fairlead_controller.wiring.config import LogFormat
 from fairlead_wire.util.terminal_text import EscapingFormatter, escape_controls
 
 _SECRET_WORDS = ("secret", "token", "password", "passphrase", "private", "key")

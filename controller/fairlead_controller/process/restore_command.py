@@ -9,7 +9,6 @@ from pathlib import Path
 
 from fairlead_controller.backups.s3_options import S3Options, format_s3_url, is_s3_url, parse_s3_options
 from fairlead_controller.model.backups.s3_settings import S3Settings
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import drill
 from fairlead_controller.process.address import check_host, describe_new_address
 from fairlead_controller.process.backup_restore import RestoreResult, restore_backup
@@ -19,10 +18,11 @@ from fairlead_controller.process.shared_dir import (
     RELEASE_WARNING,
     find_own_dir,
     find_shared_dir,
-    format_release_command,
+    format_disown_command,
 )
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.location import locate_database
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.ca_bundle import MAX_CA_FILE_BYTES, normalize_ca_file
 from fairlead_wire.security.s3_credentials import read_credentials_file
@@ -170,7 +170,7 @@ def _describe_next_steps(result: RestoreResult, request: RestoreRequest) -> Iter
     if (shared_dir := find_shared_dir(request.data_dir)) != find_own_dir(request.data_dir, result.fleet.owner_id):
         yield (
             f"The restored controller does not own the shared directory {shared_dir} yet. If the previous controllers "
-            f"are permanently stopped, run `{format_release_command(shared_dir)}`. {RELEASE_WARNING}"
+            f"are permanently stopped, run `{format_disown_command(shared_dir)}`. {RELEASE_WARNING}"
         )
     if request.is_drill:
         yield (

@@ -29,11 +29,11 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_controller.model.event import Event
 from fairlead_controller.plan.status.fleet_concerns import MAX_BACKUP_AGE_SECONDS
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import change_backups, drill, image_backups
 from fairlead_controller.process.image_sync import ImageSync
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite import backup as sqlite_backup
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.protocol.task import compute_digest
 from fairlead_wire.reasons import Reason
@@ -129,7 +129,7 @@ class S3Backups:
         if bucket is not self._bucket:
             self._bucket, self._completed, self._status = bucket, None, ControllerBackupStatus(bucket is not None)
         if not (bucket and bucket.settings.include_images):
-            self._image_sync.skip_takeover()
+            self._image_sync.keep_local_images()
         return bucket
 
     async def _back_up(self, force: bool) -> ControllerBackup | None:

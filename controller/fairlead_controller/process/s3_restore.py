@@ -23,13 +23,13 @@ from fairlead_controller.backups.objects.encrypted import EncryptedStore, read_h
 from fairlead_controller.backups.objects.s3 import S3Store
 from fairlead_controller.backups.s3_options import format_s3_url
 from fairlead_controller.model.backups.s3_settings import S3Settings
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import backup_restore, drill, image_backups
 from fairlead_controller.process.setup import get_default_key_source
 from fairlead_controller.process.shared_dir import find_own_dir
 from fairlead_controller.store.encryption import BackupKey, derive_backup_key
 from fairlead_controller.store.key_sources import SALT_BYTES, KeySource, find_key
 from fairlead_controller.store.sqlite import restore as sqlite_restore
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
 

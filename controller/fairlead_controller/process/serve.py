@@ -21,15 +21,13 @@ from typing import Any
 import structlog
 
 from fairlead_controller.api.actions.join_checks import JoinChecker
-from fairlead_controller.config import ServeConfig
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.fleet_ca_rotator import FleetCaRotator
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.pki.server_certificate import ControllerCertificate
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.address import choose_dashboard_host
 from fairlead_controller.process.advertised import AdvertisedAddresses
 from fairlead_controller.process.build import build_subsystems
-from fairlead_controller.process.capacity import release_memory_forever
+from fairlead_controller.process.capacity import trim_memory_forever
 from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.process.controller_files import open_controller_files
 from fairlead_controller.process.daily import run_maintenance_forever
@@ -46,10 +44,12 @@ from fairlead_controller.reconcile.returned_nodes import delete_returned_nodes_f
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.web.certificate import WebCertificate
+from fairlead_controller.wiring.config import ServeConfig
+from fairlead_controller.wiring.ports import Clock
 
 _log = structlog.get_logger(__name__)
 
-TAKEOVER_TIMEOUT_SECONDS = 300.0
+PROMOTION_TIMEOUT_SECONDS = 300.0
 SHUTDOWN_TIMEOUT_SECONDS = 15.0
 """A leader that hangs while it starts or stops serves nothing, but would keep the standbys waiting."""
 
@@ -92,7 +92,7 @@ async def serve_until_stopped(config: ServeConfig, key: KeySource | None, clock:
                 await fencing.check_holders()
             if fencing.replaced_by:
                 return fencing.replaced_by
-            with leadership.limit_duration("The takeover", TAKEOVER_TIMEOUT_SECONDS):
+            with leadership.limit_duration("The takeover", PROMOTION_TIMEOUT_SECONDS):
                 listeners = await stack.enter_async_context(_run_leader(config, leadership, clock, fencing))
             serving.set()
             _log_startup(config, leadership, listeners)
@@ -207,7 +207,7 @@ async def _run_leader(
         for name, task in list_image_tasks(images, subsystems, leadership.has_standbys):
             _start_background_task(stack, name, task)
         _start_background_task(stack, "measure the event loop lag", subsystems.deps.loop_lag.run())
-        _start_background_task(stack, "release memory", release_memory_forever(store))
+        _start_background_task(stack, "release memory", trim_memory_forever(store))
         if leadership.has_standbys:
             _start_background_task(stack, "monitor the database", _refresh_forever(leadership))
             _start_background_task(

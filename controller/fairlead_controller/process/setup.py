@@ -6,17 +6,17 @@ import json
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fairlead_controller.config import format_endpoint
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
 from fairlead_controller.model.user import validate_user_name
 from fairlead_controller.pki.fleet_ca import generate_fleet_ca
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.pki.users import certify_user
-from fairlead_controller.ports import Clock
 from fairlead_controller.store import opening
 from fairlead_controller.store.key_sources import KEY_FILE, KeyKind, KeySource, ensure_key_file
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.config import format_endpoint
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
 from fairlead_wire.security.identity import Principal, Role, encode_key_pem, generate_key

@@ -74,7 +74,7 @@ def open_shared_dir(data_dir: Path, option: Path | None, has_standbys: bool) -> 
     return SharedDir(path, directory_id if has_standbys else "")
 
 
-def take_over_shared_dir(
+def claim_shared_dir(
     data_dir: Path, shared_dir: Path, owner_id: str, check_lease: Callable[[], None], header: bytes = MAGIC
 ) -> None:
     """Check that the shared directory is this owner's, and move the data directory's images and snapshots into it.
@@ -134,7 +134,7 @@ def transfer_shared_dir(data_dir: Path, previous_id: str, owner_id: str) -> None
             write_private(marker, f"{owner_id}\n".encode())
 
 
-def format_release_command(shared_dir: Path) -> str:
+def format_disown_command(shared_dir: Path) -> str:
     """Return the shell command with which an admin lets the next leader own a directory."""
     return f"truncate -s 0 {shlex.quote(str(shared_dir / FLEET_FILE))}"
 
@@ -154,7 +154,7 @@ def _require_marker(data_dir: Path, shared_dir: Path) -> None:
     if is_remembered and not any((shared_dir / name).exists() for name in (FLEET_FILE, ID_FILE)):
         raise Refused(
             f"The shared directory {shared_dir} has lost its file {FLEET_FILE}, so it is probably not mounted.",
-            f"Mount the directory. If its content is permanently lost, run `{format_release_command(shared_dir)}`.",
+            f"Mount the directory. If its content is permanently lost, run `{format_disown_command(shared_dir)}`.",
             reason=Reason.STORAGE_FAILED,
         )
 
@@ -170,7 +170,7 @@ def _require_no_foreign_files(data_dir: Path, shared_dir: Path) -> None:
             raise Refused(
                 f"{directory} already has files, and no {FLEET_FILE} shows that this fleet wrote them.",
                 "Choose an empty directory with --shared-dir. If only this fleet uses the files, run "
-                f"`{format_release_command(shared_dir)}`. {RELEASE_WARNING}",
+                f"`{format_disown_command(shared_dir)}`. {RELEASE_WARNING}",
                 reason=Reason.STORAGE_NOT_OWNED,
             )
 
@@ -186,7 +186,7 @@ def _require_owner(shared_dir: Path, owner_id: str) -> None:
         raise Refused(
             f"The shared directory {shared_dir} belongs to {user}.",
             "Choose another directory with --shared-dir. If the controllers that used the directory are permanently "
-            f"stopped, run `{format_release_command(shared_dir)}`. {RELEASE_WARNING}",
+            f"stopped, run `{format_disown_command(shared_dir)}`. {RELEASE_WARNING}",
             reason=Reason.STORAGE_NOT_OWNED,
         )
 

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.node import NodeRecovery
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.catalog import ETCD
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url
-from fairlead_controller.ports import AheadAgent
 from fairlead_controller.reconcile.recovery import read_reached_states
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import AheadAgent
 from fairlead_wire.protocol.assignment import Assignment
 
 # Far above the generation of any real fleet. A higher generation reported by an agent is ignored.

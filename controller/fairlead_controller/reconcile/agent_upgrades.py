@@ -21,16 +21,16 @@ import structlog
 
 from fairlead.agent.v1 import agent_upgrades_pb2 as pb
 from fairlead.agent.v1 import session_pb2
-from fairlead_controller.activities import read_activities
-from fairlead_controller.background import BackgroundTasks
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.feed import ChangeFeed
+from fairlead_controller.fleet_state.activities import read_activities
 from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.plan.operations.conflicts import find_busy_agents
 from fairlead_controller.plan.rollout import agent_waves
-from fairlead_controller.ports import Clock, Instructions, Sessions
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock, Instructions, Sessions
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.protocol.slowness import extend_timeout
 from fairlead_wire.reasons import Reason

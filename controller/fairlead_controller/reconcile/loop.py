@@ -29,14 +29,14 @@ from typing import Protocol
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
-from fairlead_controller.events import CauseTracker
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.feed import ChangeFeed
+from fairlead_controller.concurrency.offload import run_planner
+from fairlead_controller.fleet_state.events import CauseTracker
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki, ClusterState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Fleet, Node
 from fairlead_controller.model.operation import Operation, Step
-from fairlead_controller.offload import run_planner
 from fairlead_controller.pki.cluster import read_cluster_pki
 from fairlead_controller.plan.memo import discard_former_revisions
 from fairlead_controller.plan.operations.node_waves import get_wave_deadline
@@ -44,7 +44,6 @@ from fairlead_controller.plan.operations.restore.lost_nodes import plan_cleanup
 from fairlead_controller.plan.placement.outages import Outage, find_outages, get_grace_seconds
 from fairlead_controller.plan.rollout import prefetch
 from fairlead_controller.plan.status.restored_health import get_verify_deadline
-from fairlead_controller.ports import AheadAgent, Clock, Instructions, ObservationView, Sessions
 from fairlead_controller.reconcile.adoption import overlay_reported_assignments
 from fairlead_controller.reconcile.concern_events import ConcernHistory, ConcernUpdate, compute_concern_update
 from fairlead_controller.reconcile.lost_nodes import list_lost_nodes, write_cleanup
@@ -63,6 +62,7 @@ from fairlead_controller.reconcile.retries import Identity
 from fairlead_controller.reconcile.round import RoundPlan, compute_round_progress, plan_round
 from fairlead_controller.reconcile.round_storage import OutdatedError, RoundResult, write_round
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import AheadAgent, Clock, Instructions, ObservationView, Sessions
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.util.backoff import generate_delays
 
@@ -125,6 +125,7 @@ class ClusterReconciler:
 
     def __init__(
         self,
+        *,
         store: Store,
         feed: ChangeFeed,
         clock: Clock,

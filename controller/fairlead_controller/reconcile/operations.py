@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from math import inf
 
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState, Step

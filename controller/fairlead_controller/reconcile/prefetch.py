@@ -15,9 +15,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from fairlead.agent.v1 import images_pb2, session_pb2
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.cluster_state import Cluster, NodeImages
-from fairlead_controller.ports import Instructions
+from fairlead_controller.wiring.ports import Instructions
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 
 MAX_CONCURRENT_NODES = 4

@@ -10,8 +10,8 @@ from fairlead_controller.model.node import Fleet, Node, NodeRecovery
 from fairlead_controller.pki.cluster import read_cluster_pki
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.recovery.nodes import JournalReport, RecoveredFleet, RecoveryEvidence, recover_fleet
-from fairlead_controller.ports import AheadAgent
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import AheadAgent
 
 
 def read_recovered_fleet(repositories: Repositories, ahead: Mapping[str, AheadAgent]) -> RecoveredFleet:

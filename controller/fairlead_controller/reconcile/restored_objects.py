@@ -14,11 +14,11 @@ from typing import Any
 import structlog
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.restore.stale_nodes import find_stale_nodes
 from fairlead_controller.plan.operations.restore.tables import RECONCILE_NODES, RECONCILE_OBJECTS
@@ -28,9 +28,9 @@ from fairlead_controller.plan.operations.restore.volumes import (
     get_storage_root,
     list_findings,
 )
-from fairlead_controller.ports import Instructions
 from fairlead_controller.reconcile.volume_copies import set_aside_superseded
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Instructions
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.facts import Capability
 

@@ -13,8 +13,8 @@ import structlog
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.model.node import NodeRole
-from fairlead_controller.ports import Instructions, Sessions
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Instructions, Sessions
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.facts import Capability
 

@@ -65,7 +65,7 @@ class RoundPlan:
             return replace(self.progress, done=self.state.cluster.rolling is None, failure="")
         if not operation.node:
             awaits_releases = operation.kind is OperationKind.APPLY and self.state.cluster.rolling is None
-            return self.progress.include_releases() if awaits_releases else self.progress
+            return self.progress.include_helm_releases() if awaits_releases else self.progress
         return narrow_progress(self.state, self.progress, operation, is_alone=len(running) == 1)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf
 
-from fairlead_controller.events import make_move_event
+from fairlead_controller.fleet_state.events import make_move_event
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.move import Move

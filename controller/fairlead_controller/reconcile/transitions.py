@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationState, Step
@@ -30,7 +31,6 @@ from fairlead_controller.model.phased_operation import (
     PhasedOperation,
 )
 from fairlead_controller.model.rolling_operation import RollingOperation, WaveStage
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan import rolling_tables
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.kinds import KINDS

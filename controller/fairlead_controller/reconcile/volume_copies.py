@@ -15,7 +15,7 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.operations.restore.volumes import VolumeDirectory
 from fairlead_controller.plan.operations.volume_locations import list_superseded
-from fairlead_controller.ports import Instructions
+from fairlead_controller.wiring.ports import Instructions
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.facts import Capability
 

@@ -14,6 +14,6 @@ def list_spec_images(spec_yaml: str) -> frozenset[str]:
     """Return the catalog names of the images that a spec needs, or of all images if the spec is invalid."""
     spec = read_sections(spec_yaml, _RELEVANT_KEYS)
     if spec is None:
-        return frozenset(catalog.get_release(catalog.DEFAULT_VERSION).images)
+        return frozenset(catalog.get_kubernetes_release(catalog.DEFAULT_VERSION).images)
     switches = dict.fromkeys(DEFAULT_ADDONS, True) | read_addon_switches(spec)
     return list_image_names(spec, {name for name, is_enabled in switches.items() if is_enabled})

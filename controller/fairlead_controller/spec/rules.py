@@ -61,8 +61,8 @@ def suggest_closest_name(name: str, valid_names: Iterator[str] | Mapping[str, ob
 
 def _check_kubernetes_version(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Problem]:
     try:
-        catalog.get_release(spec.spec.kubernetes)
-    except catalog.UnknownRelease as error:
+        catalog.get_kubernetes_release(spec.spec.kubernetes)
+    except catalog.UnknownKubernetesRelease as error:
         yield Problem("spec.kubernetes", str(error))
 
 

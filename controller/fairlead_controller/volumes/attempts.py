@@ -7,7 +7,7 @@ from math import inf
 
 from fairlead_controller.model.backups.volumes import VolumePhase
 from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
-from fairlead_controller.ports import SessionOver
+from fairlead_controller.wiring.ports import SessionOver
 from fairlead_wire.errors import Missing, Unreachable
 from fairlead_wire.reasons import Reason
 

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from fairlead.agent.v1 import session_pb2, volumes_pb2
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import Member, require_cluster, run_with_failover
-from fairlead_controller.disk_reserve import list_eviction_thresholds
+from fairlead_controller.fleet_state.disk_reserve import list_eviction_thresholds
 from fairlead_controller.model.backups.volumes import (
     Volume,
     VolumeInventory,

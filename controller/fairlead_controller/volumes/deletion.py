@@ -13,7 +13,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from fairlead_controller.activities import check_effects
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.backups.volumes import VolumeInventory, VolumeRepository
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
 from fairlead_controller.plan.operations.effects import Effect

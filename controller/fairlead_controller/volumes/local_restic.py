@@ -13,8 +13,8 @@ from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from pathlib import Path
 
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.objects.store import CHUNK_BYTES
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.volumes.catalog import derive_password
 from fairlead_controller.volumes.rest_server import Grant, RestConnection
 from fairlead_wire.errors import Refused

@@ -33,12 +33,12 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from fairlead_controller.activities import check_effects
-from fairlead_controller.background import BackgroundTasks
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import require_cluster
 from fairlead_controller.backups.objects.outages import Patience, use_patience
 from fairlead_controller.backups.storages import FleetBucket
+from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.backups.volumes import (
     VolumeAction,
     VolumeInventory,

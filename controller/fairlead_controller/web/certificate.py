@@ -13,7 +13,6 @@ import ssl
 import structlog
 from cryptography import x509
 
-from fairlead_controller.config import WebConfig, format_endpoint
 from fairlead_controller.model.fleet import FLEET, CaRecord
 from fairlead_controller.model.security.credentials import (
     WARNING_SECONDS,
@@ -25,8 +24,9 @@ from fairlead_controller.model.security.credentials import (
 from fairlead_controller.pki.fleet_ca import generate_web_ca, issue_web_certificate
 from fairlead_controller.pki.server_certificate import RENEW_AFTER_SECONDS
 from fairlead_controller.pki.signing import BACKDATE_PERIOD, IssueStamp, read_expiry
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.config import WebConfig, format_endpoint
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError, Invalid
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 from fairlead_wire.util.memory_file import get_descriptor_path, open_memory_files

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from markupsafe import Markup
 
 from fairlead_controller.api.views.shared_cache import SharedCache
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.concurrency.feed import ChangeFeed
 
 
 @dataclass(frozen=True)

@@ -23,9 +23,9 @@ from fairlead_controller.api.views.controllers import read_high_availability
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.volume_status import load_volume_status
+from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.activity import ActivityKind
 from fairlead_controller.model.event import EventFilter
-from fairlead_controller.offload import run_sized
 from fairlead_controller.volumes.coverage import find_schedule_gap
 from fairlead_controller.web.containers import render_containers
 from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HIDDEN_KINDS, ROUTINE_KINDS, EventQuery

@@ -13,7 +13,7 @@ import uvicorn
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.user import SessionKind
 from fairlead_controller.web.pages import Pages
 from fairlead_controller.web.routes import Routes

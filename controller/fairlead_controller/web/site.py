@@ -12,9 +12,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.config import format_endpoint
 from fairlead_controller.model.user import SessionKind
 from fairlead_controller.web.certificate import WebCertificate
+from fairlead_controller.wiring.config import format_endpoint
 from fairlead_wire.errors import Refused
 
 if TYPE_CHECKING:

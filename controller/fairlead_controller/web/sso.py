@@ -9,12 +9,12 @@ from fairlead_controller.api.actions.sso.logins import BROWSER_LOGIN_SECONDS, Co
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.services.sso import DASHBOARD_CALLBACK_PATH
 from fairlead_controller.api.services.web import MAX_SESSIONS
-from fairlead_controller.config import format_endpoint
 from fairlead_controller.model.user import SessionKind, WebSession
 from fairlead_controller.pki.users import record_certificate_holder
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.web.security import parse_host_header
 from fairlead_controller.web.sign_in import SessionAuthenticator, get_client_address
+from fairlead_controller.wiring.config import format_endpoint
 from fairlead_wire.errors import Denied
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import Principal

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from fairlead_wire.kubernetes.helm_releases import ReleaseAction
+from fairlead_wire.kubernetes.helm_releases import HelmReleaseAction
 
 
 class RemarkKind(StrEnum):
@@ -28,10 +28,10 @@ class Remark:
 
 
 @dataclass(frozen=True)
-class ReleasePreview:
+class HelmReleasePreview:
     """The effects of a change to a release."""
 
-    action: ReleaseAction
+    action: HelmReleaseAction
     is_adoption: bool = False
     installed_chart: str = ""
     target_revision: int = 0

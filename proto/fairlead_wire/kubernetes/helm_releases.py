@@ -1,7 +1,7 @@
 """The Helm releases of `spec.charts`, as the controller stores them and as agents receive them. No I/O.
 
-A revision has two files for each entry: the `Chart` that the client uploaded, and the `Release` that the controller
-derived when it accepted the revision. A removed entry keeps its `Release`, which then requests the uninstallation.
+A revision has two files for each entry: the `Chart` that the client uploaded, and the `HelmRelease` that the controller
+derived when it accepted the revision. A removed entry keeps its `HelmRelease`, which then requests the uninstallation.
 
 Every control plane agent receives both as a pseudo-object. The path of that object is the Secret in which agents record
 their runs of Helm. An assignment that omits the object therefore deletes only that record, and never the release.
@@ -35,7 +35,7 @@ RUN_HOOKS, SKIP_HOOKS = "run", "skip"
 T = TypeVar("T")
 
 
-class ReleaseAction(StrEnum):
+class HelmReleaseAction(StrEnum):
     """The Helm command that brings a release to its desired state. The values are part of the API."""
 
     NONE = "none"
@@ -61,7 +61,7 @@ class Chart:
 
 
 @dataclass(frozen=True)
-class Release:
+class HelmRelease:
     """The desired state of a Helm release.
 
     - `change_id`: identifies the accepted change, which agents perform at most once. `revision` accepted it.
@@ -103,10 +103,10 @@ class Release:
 
 
 @dataclass(frozen=True)
-class ReleaseRequest:
+class HelmReleaseRequest:
     """The content of a release's pseudo-object. `image` is Helm's. A removal has an empty `chart`."""
 
-    release: Release
+    release: HelmRelease
     chart: Chart
     image: str
 
@@ -123,35 +123,35 @@ def decode_fields(value_type: type[T], content: Mapping[str, Any]) -> T:
     return value_type(**values)
 
 
-def build_release_spec(request: ReleaseRequest) -> ObjectSpec:
+def build_helm_release_spec(request: HelmReleaseRequest) -> ObjectSpec:
     """Return the pseudo-object that makes control plane agents maintain a release."""
     release = request.release
     manifest = to_canonical_json({"metadata": {"annotations": {OWNER: CHARTS}}, **asdict(request)})
     return ObjectSpec.from_manifest(f"{KIND}/{release.key}", f"{RUN_SECRETS_PATH}/{release.run_secret_name}", manifest)
 
 
-def build_restore_mark(release: Release) -> dict[str, Any]:
+def build_restore_mark(release: HelmRelease) -> dict[str, Any]:
     """Return the part of a release's Secret that keeps agents from performing the assigned change."""
     data = {RESTORED_KEY: base64.b64encode(release.change_id.encode()).decode()}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": release.run_secret_name}, "data": data}
 
 
-def is_release(name: str) -> bool:
+def is_helm_release(name: str) -> bool:
     """Return whether the name of an assigned object, or of its removal, is that of a release."""
     return name.startswith(f"{KIND}/")
 
 
-def parse_request(manifest: str) -> ReleaseRequest:
+def parse_request(manifest: str) -> HelmReleaseRequest:
     """Return the content of a release's pseudo-object."""
     content = json.loads(manifest)
-    release, chart = decode_fields(Release, content["release"]), decode_fields(Chart, content["chart"])
-    return ReleaseRequest(release, chart, content["image"])
+    release, chart = decode_fields(HelmRelease, content["release"]), decode_fields(Chart, content["chart"])
+    return HelmReleaseRequest(release, chart, content["image"])
 
 
-_RELEASES: WeakKeyDictionary[ObjectSpec, Release] = WeakKeyDictionary()
+_RELEASES: WeakKeyDictionary[ObjectSpec, HelmRelease] = WeakKeyDictionary()
 
 
-def get_release(spec: ObjectSpec) -> Release:
+def get_helm_release(spec: ObjectSpec) -> HelmRelease:
     """Return the release in a pseudo-object. The result is cached, because the object includes a whole chart."""
     release = _RELEASES.get(spec)
     if release is None:

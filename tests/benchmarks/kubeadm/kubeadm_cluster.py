@@ -56,7 +56,7 @@ class KubeadmCluster:
         for release in releases:
             programs[f"/opt/{release}/kubeadm"] = build_kubeadm(self._builder, release)
             programs[f"/opt/{release}/kubelet"] = self._builder.build_binary("kubelet", release)
-        pause_image = catalog.get_release(releases[0]).get_image(catalog.PAUSE)
+        pause_image = catalog.get_kubernetes_release(releases[0]).get_image(catalog.PAUSE)
         for node in self._nodes:
             for target, program in programs.items():
                 _run_with_file(node, f"install -D /dev/stdin {target}", program)
@@ -75,7 +75,7 @@ class KubeadmCluster:
         )
         _run(first, "\n".join((*_select_programs(release), *init)))
         flannel = (DIRECTORY / "flannel.yaml").read_text(encoding="utf-8")
-        flannel = flannel.replace("FLANNEL_IMAGE", catalog.get_release(release).get_image(catalog.FLANNEL))
+        flannel = flannel.replace("FLANNEL_IMAGE", catalog.get_kubernetes_release(release).get_image(catalog.FLANNEL))
         result = self.run_kubectl("apply -f -", flannel.replace("API_ADDRESS", self._address))
         assert result.ok, result.errors
         join = (
@@ -115,7 +115,7 @@ class KubeadmCluster:
         names = [self._builder.recipes.resolve_for_release(name, release) for name in RELEASE_IMAGES]
         for image in self._builder.build([*names, catalog.FLANNEL, "nginx"]).values():
             _run_with_file(node, f"{CTR} images import -", image.archive)
-        ours = {image.rpartition(":")[0]: image for image in catalog.get_release(release).images.values()}
+        ours = {image.rpartition(":")[0]: image for image in catalog.get_kubernetes_release(release).images.values()}
         for expected in _run(node, f"/opt/{release}/kubeadm config images list --kubernetes-version {release}").split():
             if (image := ours[expected.rpartition(":")[0]]) != expected:
                 _run(node, f"{CTR} images tag --force {image} {expected}")

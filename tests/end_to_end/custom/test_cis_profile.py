@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fairlead_agent.pod_network.pod_firewall_rules import TABLE
+from fairlead_agent.firewall.pod_firewall_rules import TABLE
 from fairlead_cli.lab import network
 from fairlead_controller.plan import paths
 from fairlead_controller.plan.desired.components import etcd, kubelet

@@ -102,18 +102,22 @@ class ConnectedAgent:
         sources = ImageSourcesCache(self.fleet_images)
         trust = RegistryTrust(self.host, store.load)
         fetching = ImageFetcher(
-            self.runtime, sources, trust, self.policy.find_image_refusal, cleanup_delay_seconds=self.tidy_seconds
+            runtime=self.runtime,
+            sources=sources,
+            trust=trust,
+            refusal=self.policy.find_image_refusal,
+            cleanup_delay_seconds=self.tidy_seconds,
         )
         connection = self.connection = ControllerConnection(
-            Enroller(self.endpoint, store, collect_facts, clock.random, EndpointBook(store)),
-            IdentityRenewer(store, clock.wall, clock.random),
-            Outbox(reporter, event_queue),
-            SessionServices(
+            enroller=Enroller(self.endpoint, store, collect_facts, clock.random, EndpointBook(store)),
+            renewer=IdentityRenewer(store, clock.wall, clock.random),
+            outbox=Outbox(reporter, event_queue),
+            services=SessionServices(
                 self.targets,
                 CommandHandlers(
-                    InspectionResponder(self.inspect, clock.wall),
-                    self.snapshots,
-                    fetching,
+                    inspector=InspectionResponder(self.inspect, clock.wall),
+                    snapshots=self.snapshots,
+                    image_fetcher=fetching,
                     copies=CopyStore(self.state) if self.stores_copies else None,
                 ),
                 self.conversations or {},
@@ -121,9 +125,9 @@ class ConnectedAgent:
                 self.seed,
                 self.usage,
             ),
-            build_greeting,
-            clock.random,
-            self.welcome_seconds,
+            get_hello_info=build_greeting,
+            random=clock.random,
+            welcome_timeout=self.welcome_seconds,
         )
 
         async def save(memory: PersistentState) -> None:
@@ -131,10 +135,26 @@ class ConnectedAgent:
                 raise OSError(errno.ENOSPC, "No space left on device")
             journal.save(memory)
 
-        dependencies = self.runtime, self.host, self.prober, self.objects, connection
-        worker = Worker(*dependencies, clock.wall, clock.monotonic, fetching, FakeConnectivityChecker())
+        worker = Worker(
+            runtime=self.runtime,
+            host=self.host,
+            prober=self.prober,
+            objects=self.objects,
+            issuer=connection,
+            wall=clock.wall,
+            monotonic=clock.monotonic,
+            image_fetcher=fetching,
+            checker=FakeConnectivityChecker(),
+        )
         self.loop = AgentLoop(
-            worker, self.policy, journal.load(), save, reporter, event_queue, clock, _check_invariants
+            worker=worker,
+            policy=self.policy,
+            persistent=journal.load(),
+            save=save,
+            reporter=reporter,
+            event_queue=event_queue,
+            clock=clock,
+            check_invariants=_check_invariants,
         )
         self.tasks = [asyncio.create_task(self.loop.run()), asyncio.create_task(connection.run(self.loop))]
 

@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 
+from fairlead_agent.firewall.node_firewall import NodeFirewallReconciler
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.namespace import NetworkNamespace, create_namespace
-from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
 from fairlead_wire.protocol.assignment import Assignment
 
 DEADLINE_SECONDS = 20

@@ -160,14 +160,30 @@ class AgentHarness:
 
     def start(self) -> None:
         runtime: Any = LaggingRuntime(self.runtime, self.lag, self.doubles) if self.lag else self.runtime
-        parts = runtime, self.host, self.prober, self.objects, self.issuer
         worker = Worker(
-            *parts, self.wall, self.steady, ImageFetcher(runtime), self.asker, self.etcd_data, liveness=self.liveness
+            runtime=runtime,
+            host=self.host,
+            prober=self.prober,
+            objects=self.objects,
+            issuer=self.issuer,
+            wall=self.wall,
+            monotonic=self.steady,
+            image_fetcher=ImageFetcher(runtime=runtime),
+            checker=self.asker,
+            etcd_data=self.etcd_data,
+            liveness=self.liveness,
         )
         clock = Clock(self.steady, self.wall, self.random)
         self.reporter, self.happenings = Reporter(), EventQueue()
         self.loop = AgentLoop(
-            worker, self.policy, self.saved, self._save, self.reporter, self.happenings, clock, self._check_invariants
+            worker=worker,
+            policy=self.policy,
+            persistent=self.saved,
+            save=self._save,
+            reporter=self.reporter,
+            event_queue=self.happenings,
+            clock=clock,
+            check_invariants=self._check_invariants,
         )
         self._tasks = [asyncio.create_task(self.loop.run()), asyncio.create_task(self._tick())]
 

@@ -24,8 +24,8 @@ from fairlead_controller.model.fleet import FLEET, CaRecord, FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.pki.fleet_ca import issue_node_certificate
 from fairlead_controller.pki.signing import IssueStamp
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.fake_agent import AgentSession, FakeAgent, report_all_healthy
 from fairlead_testing.planner.world import build_node
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject, compute_increment

@@ -18,6 +18,7 @@ from fairlead_controller.api.interceptor import AccessInterceptor
 from fairlead_controller.api.server import add_invitation_service
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.server import (
     Dispatch,
     DispatchSettings,
@@ -27,7 +28,6 @@ from fairlead_controller.dispatch.server import (
 from fairlead_controller.dispatch.sessions import SessionSettings
 from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.dispatch.volume_repositories import VolumeRepositoryService
-from fairlead_controller.feed import ChangeFeed
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
 from fairlead_controller.grpc_server.wait_notices import WaitNoticeInterceptor
@@ -36,9 +36,9 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord, TokenRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
-from fairlead_controller.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.web.site import DashboardSite
+from fairlead_controller.wiring.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_testing.certificates import FleetCa
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.controller.snapshot_storage import MemorySnapshotStorages
@@ -107,7 +107,12 @@ class FleetServer:
         self.dispatch = Dispatch.build(self.store, self.feed, self.clock, self.fleet_images, self.settings)
         dispatch = self.dispatch
         self.reconciler = ClusterReconciler(
-            self.store, self.feed, self.clock, dispatch.sessions, dispatch.observations, dispatch.causes
+            store=self.store,
+            feed=self.feed,
+            clock=self.clock,
+            sessions=dispatch.sessions,
+            observations=dispatch.observations,
+            causes=dispatch.causes,
         )
 
     @cached_property

@@ -14,8 +14,15 @@ from fairlead.agent.v1 import helm_pb2, session_pb2
 from fairlead_testing.controller.api_server import add_ready_node, wait_on_feed
 from fairlead_testing.controller.fake_agent import AgentSession, FakeAgent, report_all_healthy
 from fairlead_testing.controller.fleet_server import FleetServer
-from fairlead_wire.kubernetes.helm_previews import ReleasePreview
-from fairlead_wire.kubernetes.helm_releases import KIND, Release, ReleaseAction, get_release, is_release, parse_request
+from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview
+from fairlead_wire.kubernetes.helm_releases import (
+    KIND,
+    HelmRelease,
+    HelmReleaseAction,
+    get_helm_release,
+    is_helm_release,
+    parse_request,
+)
 from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason
 from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.facts import Capability
@@ -37,15 +44,15 @@ class HelmAgent(FakeAgent):
     """Reports each release as healthy, unless `outcomes` has its "NAMESPACE/NAME"."""
 
     outcomes: dict[str, Outcome] = field(default_factory=dict)
-    preview: ReleasePreview = field(default_factory=lambda: ReleasePreview(ReleaseAction.UPGRADE))
+    preview: HelmReleasePreview = field(default_factory=lambda: HelmReleasePreview(HelmReleaseAction.UPGRADE))
     previewed: list[str] = field(default_factory=list)
     """The releases that the controller requested a dry run for."""
     _session: AgentSession | None = None
 
     @property
-    def releases(self) -> dict[str, Release]:
+    def releases(self) -> dict[str, HelmRelease]:
         """The assigned releases by "NAMESPACE/NAME"."""
-        releases = (get_release(spec) for spec in self.assigned.objects if is_release(spec.name))
+        releases = (get_helm_release(spec) for spec in self.assigned.objects if is_helm_release(spec.name))
         return {release.key: release for release in releases}
 
     @asynccontextmanager

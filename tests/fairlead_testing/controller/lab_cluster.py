@@ -9,8 +9,8 @@ from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.pki.cluster import ensure_cluster_pki
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import Clock
 
 
 def build_lab_spec(name: str = "lab", **overrides: object) -> ClusterSpec:

@@ -19,10 +19,10 @@ from fairlead.client import contexts
 from fairlead.client.clients import AsyncClient
 from fairlead_agent.identity.store import Identity, IdentityStore
 from fairlead_cli.main import main
-from fairlead_controller.config import ServeConfig
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import setup
 from fairlead_controller.process.serve import run_controller
+from fairlead_controller.wiring.config import ServeConfig
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.agent.connected_agent import ConnectedAgent
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_testing.controller.cli_runner import CliResult

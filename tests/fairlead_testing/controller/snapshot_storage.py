@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import AsyncIterator, Mapping
 
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotRecord, SnapshotSpace
-from fairlead_controller.ports import Instructions
+from fairlead_controller.wiring.ports import Instructions
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.reasons import Reason
 

@@ -11,8 +11,8 @@ from importlib.metadata import version
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle import create
 from fairlead_cli.bundle.contents import assemble_bundle
+from fairlead_cli.bundle.kubernetes_release import STANDARD_IMAGES
 from fairlead_cli.bundle.licenses.parts import LicenseScanner
-from fairlead_cli.bundle.release import STANDARD_IMAGES
 from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.images import small_bundle
 from fairlead_testing.sso.mock_issuer import write_loopback_certificate

@@ -15,7 +15,7 @@ from typing import Any
 
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.manifests import DOCKER_MANIFEST_TYPE, OCI_MANIFEST_TYPE
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.ports import Clock
 
 CONFIG = "application/vnd.oci.image.config.v1+json"
 LAYER = "application/vnd.oci.image.layer.v1.tar"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 
-from fairlead_agent.pod_network.boot_firewall import LEAK_GUARD_UNIT, NODE_FIREWALL_UNIT
+from fairlead_agent.firewall.boot_firewall import LEAK_GUARD_UNIT, NODE_FIREWALL_UNIT
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME, CONTAINERD_ROOT, CONTAINERD_STATE
 
 DIRECTORIES = (

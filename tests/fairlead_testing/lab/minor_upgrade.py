@@ -11,7 +11,9 @@ OLD, NEW = "v1.36.8", "v1.37.2"
 
 def push_new_images(lab: LabCluster) -> None:
     """Push the images that only the new version uses to the fleet's registry."""
-    images = set(catalog.get_release(NEW).images.values()) - set(catalog.get_release(OLD).images.values())
+    images = set(catalog.get_kubernetes_release(NEW).images.values()) - set(
+        catalog.get_kubernetes_release(OLD).images.values()
+    )
     push_images(lab, {image: image for image in sorted(images)})
 
 
@@ -23,7 +25,7 @@ def get_phase(lab: LabCluster) -> str:
 
 def list_mismatches(lab: LabCluster, version: str) -> list[str]:
     """Return the components that have an image of another release, or that emulate a version."""
-    release = catalog.get_release(version)
+    release = catalog.get_kubernetes_release(version)
     return [
         f"{node}: {container['Config']['Image']}"
         for node in lab.nodes

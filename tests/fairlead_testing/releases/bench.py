@@ -1,4 +1,4 @@
-"""Runs the agent's `ReleaseReconciler` for one release, with a real API server and the Helm program of our image.
+"""Runs the agent's `HelmReleaseReconciler` for one release, with a real API server and the Helm program of our image.
 
 The cluster has no controllers and no kubelets. Pods never start, and no garbage collector deletes dependents.
 """
@@ -16,14 +16,14 @@ from subprocess import PIPE
 
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
-from fairlead_agent.releases.api import KubernetesApi, ObjectLocator
-from fairlead_agent.releases.container import HelmResult
-from fairlead_agent.releases.helm import ApiAccess
-from fairlead_agent.releases.reconciler import AgentCredentials, ReleaseReconciler
-from fairlead_agent.releases.store import ReleaseStore
+from fairlead_agent.helm_releases.api import KubernetesApi, ObjectLocator
+from fairlead_agent.helm_releases.container import HelmResult
+from fairlead_agent.helm_releases.helm import ApiAccess
+from fairlead_agent.helm_releases.reconciler import AgentCredentials, HelmReleaseReconciler
+from fairlead_agent.helm_releases.store import HelmReleaseStore
 from fairlead_testing.lab.plain_control_plane import run_empty_control_plane
 from fairlead_testing.programs import extract_program
-from fairlead_wire.kubernetes.helm_releases import Chart, Release, ReleaseRequest, build_release_spec
+from fairlead_wire.kubernetes.helm_releases import Chart, HelmRelease, HelmReleaseRequest, build_helm_release_spec
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.util.atomic_files import write_private
 
@@ -88,7 +88,7 @@ class ReleaseBench:
         self.server, self.api, self.helm = server, api, SubprocessHelm()
         self.namespace = f"test-{secrets.token_hex(4)}"
         self.group = f"{self.namespace}.example.com"
-        self.release = Release(self.namespace, "app", waits=False, timeout_seconds=TIMEOUT_SECONDS)
+        self.release = HelmRelease(self.namespace, "app", waits=False, timeout_seconds=TIMEOUT_SECONDS)
         self._spec = None
         self.reconciler = self.create_reconciler("first")
 
@@ -98,7 +98,7 @@ class ReleaseBench:
         def get_assignment():
             return Assignment(node=node, objects=(self._spec,))
 
-        return ReleaseReconciler(self.api, self.helm, lambda: self.server.credentials, get_assignment, time.time)
+        return HelmReleaseReconciler(self.api, self.helm, lambda: self.server.credentials, get_assignment, time.time)
 
     def assign(self, chart, is_undo=False, hooks=""):
         """Assign a new change, as the controller does when it accepts a revision."""
@@ -106,7 +106,7 @@ class ReleaseBench:
         earlier_ids = (old.change_id, *old.earlier_ids) if old.change_id else ()
         change = replace(old, change_id=secrets.token_hex(5), earlier_ids=earlier_ids, digest=chart.digest)
         self.release = replace(change, revision=old.revision + 1, is_undo=is_undo, hooks=hooks)
-        self._spec = build_release_spec(ReleaseRequest(self.release, chart, "helm"))
+        self._spec = build_helm_release_spec(HelmReleaseRequest(self.release, chart, "helm"))
 
     async def preview(self, chart, **options):
         """Assign a change, and return its preview. `finish` then performs the change."""
@@ -160,7 +160,7 @@ class ReleaseBench:
         assert result.code == 0, result.error
 
     async def read_history(self):
-        return await ReleaseStore(self.api, self.release).read_history()
+        return await HelmReleaseStore(self.api, self.release).read_history()
 
     async def list_statuses(self):
         """Return the statuses that `helm history` shows, oldest first."""

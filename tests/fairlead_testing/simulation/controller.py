@@ -11,8 +11,8 @@ from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.dispatch.server import add_fleet_services
 from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.plan.validation.component_options import get_no_schemas
-from fairlead_controller.ports import Clock, SnapshotStorages
 from fairlead_controller.process.build import Subsystems, build_subsystems
+from fairlead_controller.wiring.ports import Clock, SnapshotStorages
 from fairlead_testing.agent.harness import EPOCH
 from fairlead_testing.images.fleet_images import create_unused_image_store
 from fairlead_testing.simulation.database import SimulatedDatabase, StoreHandle

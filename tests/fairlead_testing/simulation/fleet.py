@@ -14,8 +14,8 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.pki.cluster import generate_cluster_cas
 from fairlead_controller.plan.placement.etcd_bootstrap import format_peer_url
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.agent.fake_host import FakeObjects
 from fairlead_testing.agent.fake_runtime import FakeContainer
 from fairlead_testing.agent.harness import EPOCH

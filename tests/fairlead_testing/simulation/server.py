@@ -15,6 +15,7 @@ from fairlead_agent.components.managed_objects import ObjectRouter
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.components.snapshot_download import SnapshotSource
 from fairlead_agent.effects import EtcdData, Rebooter
+from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler
 from fairlead_agent.host.overload import OverloadMonitor
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
@@ -25,7 +26,6 @@ from fairlead_agent.journal import decode_journal, encode_journal
 from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.instructions import Instruction, RunChecks, RunLivenessProbe, RunProbe
 from fairlead_agent.machine.view import PersistentState, View
-from fairlead_agent.releases.reconciler import ReleaseReconciler
 from fairlead_agent.runtime.port import Runtime
 from fairlead_agent.session.commands import CommandHandlers
 from fairlead_agent.session.connection import ControllerConnection
@@ -102,7 +102,7 @@ class RestoreParts:
     monitor: Callable[[AgentLoop], Coroutine[Any, Any, None]] | None = None
     verifier: SnapshotVerifier | None = None
     volumes: VolumeCommands | None = None
-    releases: ReleaseReconciler | None = None
+    releases: HelmReleaseReconciler | None = None
     restored_objects: RestoredObjects | None = None
 
 
@@ -201,7 +201,7 @@ class SimulatedServer:
         async def build_greeting() -> HelloInfo:
             return HelloInfo(await collect_facts(), host.read_boot_id())
 
-        fetching = SimulatedImageFetcher(engine)
+        fetching = SimulatedImageFetcher(runtime=engine)
         parts = self.build_restore_parts(engine, lambda name: connection.download_snapshot(name))
         commands = CommandHandlers(
             inspector=self.inspector,
@@ -213,12 +213,12 @@ class SimulatedServer:
             releases=parts.releases,
         )
         connection: ControllerConnection = ControllerConnection(
-            Enroller(ENDPOINT, store, collect_facts, clock.random),
-            IdentityRenewer(store, clock.wall, clock.random),
-            Outbox(reporter, event_queue),
-            SessionServices(AllowedTargets(snapshots=parts.snapshots), commands=commands),
-            build_greeting,
-            clock.random,
+            enroller=Enroller(ENDPOINT, store, collect_facts, clock.random),
+            renewer=IdentityRenewer(store, clock.wall, clock.random),
+            outbox=Outbox(reporter, event_queue),
+            services=SessionServices(AllowedTargets(snapshots=parts.snapshots), commands=commands),
+            get_hello_info=build_greeting,
+            random=clock.random,
             dial=self._dial,  # type: ignore[arg-type]  # implements the used subset of a channel
         )
         health_model = HealthModel(
@@ -227,7 +227,6 @@ class SimulatedServer:
         objects = SimulatedObjects(self.objects, self.engine, self.process, self.delay, self.etcd)
         prober = SimulatedProber(health_model, lambda: self.probe_seconds)
         router = ObjectRouter(objects, {helm_releases.KIND: parts.releases} if parts.releases else {})
-        dependencies = engine, host, prober, router, connection
         rewriter = SimulatedSecretRewriter(self.engine, self.process, self._report_rewrite)
 
         async def reconcile_objects(action: Action) -> None:
@@ -236,15 +235,19 @@ class SimulatedServer:
                 await parts.restored_objects.perform(action)
 
         worker = Worker(
-            *dependencies,
-            clock.wall,
-            clock.monotonic,
-            fetching,
-            self.checker or FakeConnectivityChecker(),
-            parts.etcd_data,
-            self.rebooter,
-            rewriter,
-            reconcile_objects,
+            runtime=engine,
+            host=host,
+            prober=prober,
+            objects=router,
+            issuer=connection,
+            wall=clock.wall,
+            monotonic=clock.monotonic,
+            image_fetcher=fetching,
+            checker=self.checker or FakeConnectivityChecker(),
+            etcd_data=parts.etcd_data,
+            rebooter=self.rebooter,
+            secrets=rewriter,
+            reconcile_objects=reconcile_objects,
         )
         memory = decode_journal(encode_journal(self.disk.visible))
         process, disk = self.process, self.disk
@@ -255,14 +258,14 @@ class SimulatedServer:
             await disk.save(state, process, self.delay)
 
         self.loop = AgentLoop(
-            worker,
-            FakePolicy(),
-            memory,
-            save,
-            reporter,
-            event_queue,
-            clock,
-            self._check_invariants,
+            worker=worker,
+            policy=FakePolicy(),
+            persistent=memory,
+            save=save,
+            reporter=reporter,
+            event_queue=event_queue,
+            clock=clock,
+            check_invariants=self._check_invariants,
         )
         overload = OverloadMonitor(self.steady, self.proc or Path())
         if self.proc is not None:

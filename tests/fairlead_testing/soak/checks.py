@@ -54,7 +54,7 @@ def read_stored_keys(soak: Soak) -> set[str]:
 
 def _list_other_versions(soak: Soak) -> list[str]:
     """Return the components that have an image of another release, or that emulate a version."""
-    release = catalog.get_release(soak.model.version)
+    release = catalog.get_kubernetes_release(soak.model.version)
     return [
         f"{node}: {container['Config']['Image']}"
         for node in soak.model.members

@@ -10,10 +10,10 @@ from grpc.aio import AioRpcError
 from fairlead.api.v1 import fleet_ca_pb2
 from fairlead.api.v1.fleet_ca_pb2_grpc import FleetCaServiceStub
 from fairlead_controller.api.views.activities import load_activity_messages
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, UpgradeState
 from fairlead_controller.model.operation import OperationKind, OperationState
 from fairlead_controller.model.phased_operation import HALTED, PhasedOperation
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.volumes.phases import PhaseRunner
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.api_server import open_user_channel

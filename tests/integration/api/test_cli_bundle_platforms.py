@@ -15,7 +15,7 @@ from fairlead_cli.images.upload import list_fleet_images
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.images import small_bundle
-from fairlead_testing.released import Release, each_release
+from fairlead_testing.released import FairleadRelease, each_release
 from fairlead_wire.images.platforms import AMD64, ARM64
 
 
@@ -60,7 +60,9 @@ def test_older_controller_gets_one_platform_or_nothing(
 
 
 @each_release
-def test_released_bundle_is_imported(release: Release, fairlead: Run, beside: ThreadedServer, tmp_path: Path) -> None:
+def test_released_bundle_is_imported(
+    release: FairleadRelease, fairlead: Run, beside: ThreadedServer, tmp_path: Path
+) -> None:
     file = tmp_path / "bundle.tar"
     file.write_bytes(gzip.decompress(base64.b64decode(release.read_text("bundle.tar.gz.base64"))))
     assert fairlead("bundle", "import", str(file)).code == 0

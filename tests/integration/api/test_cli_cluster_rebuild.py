@@ -45,7 +45,9 @@ def beside(tmp_path, monkeypatch):
 
 
 def build_bundle(version="v1.37.2", **options):
-    return [build_fleet_image(reference, **options) for reference in catalog.get_release(version).images.values()]
+    return [
+        build_fleet_image(reference, **options) for reference in catalog.get_kubernetes_release(version).images.values()
+    ]
 
 
 def replace_images(beside, images):
@@ -234,7 +236,7 @@ def test_only_lost_builds_are_replaced_as_previewed_until_a_cancellation(beside,
 @pytest.mark.parametrize("edition", [Edition.ACCESS_AND_ROTATION, Edition.POD_RUNTIMES])
 def test_current_images_replace_lost_images_of_an_earlier_release(beside, edition, is_lost):
     lose_nodes(beside)
-    released, current = catalog.get_release("v1.37.2", edition), catalog.get_release("v1.37.2")
+    released, current = catalog.get_kubernetes_release("v1.37.2", edition), catalog.get_kubernetes_release("v1.37.2")
     old_images = {reference: build_fleet_image(reference) for reference in released.images.values()}
     pins = {reference: {image.platform: image.image_id} for reference, image in old_images.items()}
     spec = beside.store(lambda stored: stored.clusters.get("lab")).spec
@@ -257,7 +259,7 @@ def test_surviving_nodes_keep_builds_that_the_restore_need_not_replace(beside, s
     pins = read_pins(beside)
     replace_images(beside, build_bundle(build="fresh"))
     restore(beside)
-    etcd = catalog.get_release("v1.37.2").get_image(catalog.ETCD)
+    etcd = catalog.get_kubernetes_release("v1.37.2").get_image(catalog.ETCD)
     assert dict(read_pins(beside)[etcd].items() & pins[etcd].items()).keys() == unchanged
 
 

@@ -19,7 +19,7 @@ from fairlead_wire.images.references import normalize_reference
 
 pytestmark = pytest.mark.slow
 
-RELEASE = catalog.get_release("v1.37.2")
+RELEASE = catalog.get_kubernetes_release("v1.37.2")
 API_PROXY, METRICS = RELEASE.get_image(catalog.API_PROXY), RELEASE.get_image("metrics-server")
 PLAN, APPLY = ("plan", "-f", "cluster.yaml"), ("apply", "-f", "cluster.yaml")
 

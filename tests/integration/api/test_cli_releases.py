@@ -11,14 +11,14 @@ import yaml
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client import source
 from fairlead.client.clients import Client
-from fairlead_controller.api.views import release_status
+from fairlead_controller.api.views import helm_status
 from fairlead_controller.web.html import load_macros
 from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.controller.helm_agent import Outcome, pack_chart, run_helm_agent
 from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
 from fairlead_wire.errors import FairleadError
-from fairlead_wire.kubernetes.helm_previews import ReleasePreview, Remark, RemarkKind
-from fairlead_wire.kubernetes.helm_releases import ReleaseAction
+from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview, Remark, RemarkKind
+from fairlead_wire.kubernetes.helm_releases import HelmReleaseAction
 from fairlead_wire.protocol.assignment import Observation, ObservationReason, RemovalKind, Subject
 from fairlead_wire.protocol.hook_logs import separate_hook_log
 from fairlead_wire.protocol.task import TaskState
@@ -113,7 +113,7 @@ def test_status_and_why_show_a_healthy_release(installed, fairlead, query):
 
 def test_status_parses_a_chart_only_once(installed, query, monkeypatch):
     query("status")
-    monkeypatch.setattr(release_status, "read_chart", None)
+    monkeypatch.setattr(helm_status, "read_chart", None)
     assert query("status")["clusters"][0]["releases"][0]["chart"] == "app"
 
 
@@ -333,14 +333,14 @@ def test_change_that_the_preview_rejects_is_refused(installed, get_reason, field
 
 def test_preview_error_that_the_same_change_may_fix_is_a_warning(installed, query):
     write_spec(ENTRY, version="2.0.0")
-    installed.preview = ReleasePreview(ReleaseAction.UPGRADE, error="no matches for kind", may_lack_crds=True)
+    installed.preview = HelmReleasePreview(HelmReleaseAction.UPGRADE, error="no matches for kind", may_lack_crds=True)
     assert [impact["kind"] for impact in query(*PLAN)["impacts"]] == ["unknown"]
 
 
 def test_new_chart_that_brings_its_own_crds_causes_no_warning(installed, query):
     write_spec(ENTRY, version="2.0.0")
-    installed.preview = ReleasePreview(
-        ReleaseAction.INSTALL, changes=("+ crd/a",), error="no kind A", may_lack_crds=True
+    installed.preview = HelmReleasePreview(
+        HelmReleaseAction.INSTALL, changes=("+ crd/a",), error="no kind A", may_lack_crds=True
     )
     plan = query(*PLAN)
     assert (plan["impacts"], len(plan["notes"])) == ([], 1)
@@ -349,7 +349,7 @@ def test_new_chart_that_brings_its_own_crds_causes_no_warning(installed, query):
 def test_remarks_of_the_preview_become_warnings(installed, query):
     write_spec(ENTRY, version="2.0.0")
     remarks = (Remark(RemarkKind.OBJECT_KEPT, "pvc/a", "stays"), Remark(RemarkKind.DATA_DELETED, "pvc/b", "is deleted"))
-    installed.preview = ReleasePreview(ReleaseAction.UPGRADE, remarks=remarks)
+    installed.preview = HelmReleasePreview(HelmReleaseAction.UPGRADE, remarks=remarks)
     plan = query(*PLAN)
     assert [(impact["kind"], impact["subject"]) for impact in plan["impacts"]] == [("object-kept", "pvc/a")]
     assert "pvc/b" in plan["data_deletions"][0]["name"]

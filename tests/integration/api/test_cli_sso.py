@@ -17,9 +17,9 @@ from fairlead import Client
 from fairlead.api.v1 import sso_pb2, sso_pb2_grpc
 from fairlead_cli import contexts
 from fairlead_controller.api.actions.sso import logins
-from fairlead_controller.config import WebConfig
 from fairlead_controller.store.tables import SsoSettingsRow
 from fairlead_controller.web.certificate import WebCertificate
+from fairlead_controller.wiring.config import WebConfig
 from fairlead_testing.controller.fleet_server import open_test_channel
 from fairlead_testing.forward_proxy import ForwardProxy
 from fairlead_testing.ports import reserve_port

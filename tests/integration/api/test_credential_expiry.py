@@ -12,11 +12,11 @@ from fairlead import Client
 from fairlead.api.v1 import web_pb2
 from fairlead_cli import contexts
 from fairlead_controller.api.views import shared_cache
-from fairlead_controller.config import WebConfig
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.model.security.credentials import DAY_SECONDS, choose_warning_seconds
 from fairlead_controller.plan.status.keys.credentials import list_credential_warnings
 from fairlead_controller.web.certificate import WebCertificate
+from fairlead_controller.wiring.config import WebConfig
 from fairlead_wire.security.identity import Role, build_csr, generate_key
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.events_pb2_grpc import EventServiceStub
 from fairlead.api.v1.fleet_pb2_grpc import FleetServiceStub
 from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
-from fairlead_controller.offload import MIN_OFFLOADED_NODES
+from fairlead_controller.concurrency.offload import MIN_OFFLOADED_NODES
 from fairlead_controller.plan import memo
 from fairlead_controller.plan.memo import clear_memos
 from fairlead_controller.plan.rollout import schedule

@@ -27,7 +27,7 @@ from fairlead_testing.docker_cli.scripted_responses import (
 )
 from fairlead_testing.images.small_bundle import write_bundle
 from fairlead_testing.planner.preflight import build_inspection
-from fairlead_testing.released import RELEASES, Release
+from fairlead_testing.released import RELEASES, FairleadRelease
 from fairlead_wire.errors import Invalid
 
 pytestmark = pytest.mark.slow
@@ -151,7 +151,7 @@ def find_breaking_changes(released: dict[str, Any], current: dict[str, Any]) -> 
     ids=str,
 )
 def test_released_commands_keep_exit_codes_and_json_keys(
-    release: Release, scenario: str, request: pytest.FixtureRequest, call: Run
+    release: FairleadRelease, scenario: str, request: pytest.FixtureRequest, call: Run
 ) -> None:
     request.getfixturevalue(scenario)
     assert [

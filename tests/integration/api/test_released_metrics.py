@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.doc_pages import ROOT, list_inline_code
-from fairlead_testing.released import Release, each_release_with
+from fairlead_testing.released import FairleadRelease, each_release_with
 from fairlead_wire.protocol.usage import Disk, Usage
 
 GIB = 2**30
@@ -20,7 +20,7 @@ USAGE = Usage(250, 2 * GIB, (Disk("docker", 16 * GIB, 100 * GIB),), 80 * 2**20, 
 
 @each_release_with("metrics.yaml")
 def test_released_metrics_keep_their_type_and_labels(
-    release: Release, beside: ThreadedServer, fairlead: Run, spec: Path
+    release: FairleadRelease, beside: ThreadedServer, fairlead: Run, spec: Path
 ) -> None:
     beside.agent("lab-1", usage=USAGE)
     assert fairlead("apply", "-f", spec.name).code == 0

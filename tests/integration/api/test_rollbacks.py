@@ -16,7 +16,7 @@ from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, UpgradeSettings
-from fairlead_controller.plan.catalog import get_release
+from fairlead_controller.plan.catalog import get_kubernetes_release
 from fairlead_controller.plan.rollout.waves import Wait, WaveScheduler
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.controller.cluster_client import SUCCEEDED, AdminClient
@@ -179,8 +179,8 @@ async def test_failed_restore_stages_with_the_old_etcd_and_returns_to_the_upgrad
     assert (await anna.wait_for_operation((await anna.restore()).operation)).state != SUCCEEDED
     assert read_cluster(lab) == replace(before, revision=5)
     assert (images[ActionKind.STAGE_ETCD_DATA], images[ActionKind.SAVE_ETCD_DATA]) == (
-        get_release(OLD).get_image("etcd"),
-        get_release(NEW).get_image("etcd"),
+        get_kubernetes_release(OLD).get_image("etcd"),
+        get_kubernetes_release(NEW).get_image("etcd"),
     )
 
 

@@ -13,10 +13,10 @@ from types import SimpleNamespace
 import pytest
 
 from fairlead_agent.host.copy_store import CopyStore
-from fairlead_controller import copy_holders
 from fairlead_controller.backups.policy.retention import list_outdated
 from fairlead_controller.backups.storages import FleetSnapshotStorages
-from fairlead_controller.disk_reserve import read_controller_reserve
+from fairlead_controller.fleet_state import copy_holders
+from fairlead_controller.fleet_state.disk_reserve import read_controller_reserve
 from fairlead_controller.model.backups.snapshot import BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.expiry_clock import ExpiryClock
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns

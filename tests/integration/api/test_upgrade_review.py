@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead.agent.v1.listing_pb2 import DeprecatedApi
-from fairlead_controller.plan.catalog import KUBELET, get_release
+from fairlead_controller.plan.catalog import KUBELET, get_kubernetes_release
 from fairlead_controller.plan.validation.component_options import OptionSchema
 from fairlead_controller.web.html import TEMPLATES
 from fairlead_testing.controller.api_server import open_user_channel, run_threaded_server
@@ -39,7 +39,7 @@ PLAN, APPLY = ("plan", "-f", "cluster.yaml"), ("apply", "-f", "cluster.yaml")
 
 def get_option_schemas(version):
     flag = "old-flag" if version == OLD_VERSION else "new-flag"
-    return {KUBELET: OptionSchema(get_release(version).get_image(KUBELET), {flag: "string"})}
+    return {KUBELET: OptionSchema(get_kubernetes_release(version).get_image(KUBELET), {flag: "string"})}
 
 
 @pytest.fixture

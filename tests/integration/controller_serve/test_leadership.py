@@ -10,13 +10,13 @@ from pathlib import Path
 import grpc
 import pytest
 
-from fairlead_controller.config import ServeConfig, WebConfig, create_system_clock
 from fairlead_controller.grpc_server.handlers import make_raw_handler
 from fairlead_controller.process.leadership import health
 from fairlead_controller.process.leadership.candidate import Candidate
 from fairlead_controller.process.leadership.health import HealthChecks, serve_health
 from fairlead_controller.process.leadership.lease import LeaseInterceptor
 from fairlead_controller.process.leadership.step_down import limit_duration, monitor_event_loop
+from fairlead_controller.wiring.config import ServeConfig, WebConfig, create_system_clock
 from fairlead_testing.ports import reserve_port
 from fairlead_wire.errors import Invalid, Refused
 

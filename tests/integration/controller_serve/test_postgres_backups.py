@@ -15,7 +15,6 @@ from typing import Any, TypeVar
 import pytest
 
 from fairlead_controller.app import main
-from fairlead_controller.config import create_system_clock
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord, TokenRecord
 from fairlead_controller.model.user import User
@@ -28,9 +27,10 @@ from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.repositories import audit
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
 from fairlead_controller.store.transfer import export, importing
+from fairlead_controller.wiring.config import create_system_clock
 from fairlead_testing.planner.world import build_node
 from fairlead_testing.postgres import PostgresServer, postgres_server, url_file
-from fairlead_testing.released import RELEASES, Release, each_release
+from fairlead_testing.released import RELEASES, FairleadRelease, each_release
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.security.audit_chain import AuditLine, ChainVerifier
 
@@ -118,7 +118,9 @@ def data(tmp_path: Path) -> Path:
 
 
 @each_release
-def test_released_database_is_equal_after_a_round_trip(release: Release, tmp_path: Path, url_file: Path) -> None:
+def test_released_database_is_equal_after_a_round_trip(
+    release: FairleadRelease, tmp_path: Path, url_file: Path
+) -> None:
     (data := tmp_path / "data").mkdir()
     (expected_dir := tmp_path / "expected").mkdir()
     release.write_database(data)

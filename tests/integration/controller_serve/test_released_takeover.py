@@ -10,10 +10,10 @@ import pytest
 from fairlead_controller.backups.objects.directory import DirectoryStore
 from fairlead_controller.backups.objects.encrypted import EncryptedStore
 from fairlead_controller.backups.stored_snapshots import StoredSnapshots
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.takeover import restore
 from fairlead_controller.process.takeover.state import read_state
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.stored_backups import join_chunks
 from fairlead_testing.released import each_release_with
 from fairlead_wire.protocol.copies import COPIES_DIR, parse_copy_names

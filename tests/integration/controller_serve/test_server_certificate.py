@@ -17,10 +17,10 @@ import pytest
 from cryptography import x509
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from fairlead_controller.config import ServeConfig
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import setup
 from fairlead_controller.process.serve import run_controller
+from fairlead_controller.wiring.config import ServeConfig
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.ports import reserve_port
 from fairlead_wire.security.channels import Credentials, open_channel
 

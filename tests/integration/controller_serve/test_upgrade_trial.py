@@ -9,10 +9,10 @@ import pytest
 
 from fairlead_agent.upgrade.record import Phase, UpgradeRecord
 from fairlead_agent.upgrade.replacement import controller_probe, controller_state
-from fairlead_controller.config import ServeConfig
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import setup
 from fairlead_controller.process.serve import run_controller
+from fairlead_controller.wiring.config import ServeConfig
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.ports import reserve_port
 
 

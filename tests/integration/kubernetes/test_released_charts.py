@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from fairlead_controller.plan.desired.releases import read_chart
+from fairlead_controller.plan.desired.helm_releases import read_chart
 from fairlead_testing.released import each_release_with
 from fairlead_testing.releases.bench import REMOVAL, open_bench, run_api_server
 from fairlead_testing.releases.charts import build_config
-from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, RUN_KEY, RUN_SECRETS_PATH, get_release
+from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, RUN_KEY, RUN_SECRETS_PATH, get_helm_release
 
 pytestmark = [pytest.mark.engine, each_release_with("helm")]
 KEY = "default/app"
@@ -43,7 +43,7 @@ async def test_release_is_left_alone_and_can_be_rolled_back_and_uninstalled(rele
 
     async with open_bench(server) as bench:
         await create_objects(bench.api, json.loads(release.read_text("helm/objects.json")))
-        bench.release = get_release(spec)
+        bench.release = get_helm_release(spec)
         bench.namespace = bench.release.namespace
         bench._spec = spec
         assert ((await bench.finish()).applied, bench.helm.commands) == (True, [])

@@ -7,9 +7,9 @@ import pytest
 import urllib3
 
 from fairlead_agent.components.field_ownership import MANAGER
-from fairlead_agent.releases.live_objects import HELM_MANAGER
-from fairlead_agent.releases.redaction import HIDDEN
-from fairlead_agent.releases.store import ReleaseStore
+from fairlead_agent.helm_releases.live_objects import HELM_MANAGER
+from fairlead_agent.helm_releases.redaction import HIDDEN
+from fairlead_agent.helm_releases.store import HelmReleaseStore
 from fairlead_testing.releases.bench import REMOVAL, open_bench, run_api_server, wait_for
 from fairlead_testing.releases.charts import (
     POD_SPEC,
@@ -27,7 +27,7 @@ from fairlead_testing.releases.charts import (
 )
 from fairlead_wire.kubernetes.annotations import MANIFESTS, OWNER
 from fairlead_wire.kubernetes.helm_previews import RemarkKind
-from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, RUN_SECRETS_PATH, SKIP_HOOKS, ReleaseAction
+from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, RUN_SECRETS_PATH, SKIP_HOOKS, HelmReleaseAction
 from fairlead_wire.kubernetes.prune_rules import PRUNE
 from fairlead_wire.protocol.assignment import ObservationReason
 
@@ -93,21 +93,21 @@ async def add_owned_claim(bench, owner):
     await bench.write(claim)
 
 
-@pytest.mark.parametrize("action", [ReleaseAction.UPGRADE, ReleaseAction.ROLLBACK, ReleaseAction.UNINSTALL])
+@pytest.mark.parametrize("action", [HelmReleaseAction.UPGRADE, HelmReleaseAction.ROLLBACK, HelmReleaseAction.UNINSTALL])
 async def test_data_that_leaves_a_release_is_deleted_only_with_consent(bench, action):
     kept, plain = build_data_objects(bench, "kept"), build_config("plain")
     pruned = [annotate(item, CONSENT) for item in build_data_objects(bench, "pruned")]
     await bench.write(build_crd(bench.group, "Database"))
     await wait_for(lambda: bench.find_path(kept[-1]))
-    if action is ReleaseAction.ROLLBACK:
+    if action is HelmReleaseAction.ROLLBACK:
         await bench.apply(build_chart())
     await bench.apply(build_chart(plain, *kept, *pruned))
     for owner in (kept[-1], pruned[-1]):
         await add_owned_claim(bench, owner)
     uids = await bench.read_uids(*kept)
 
-    chart = REMOVAL if action is ReleaseAction.UNINSTALL else build_chart()
-    preview = await bench.preview_and_apply(chart, is_undo=action is ReleaseAction.ROLLBACK)
+    chart = REMOVAL if action is HelmReleaseAction.UNINSTALL else build_chart()
+    preview = await bench.preview_and_apply(chart, is_undo=action is HelmReleaseAction.ROLLBACK)
 
     assert all(uids)
     assert await bench.read_uids(*kept) == uids
@@ -248,7 +248,7 @@ async def test_undo_never_downgrades_a_crd(bench, directory):
     await bench.apply(build_crd_chart(directory, new, version="2.0.0"))
     uids = await bench.read_uids(new)
     preview = await bench.preview_and_apply(first, is_undo=True)
-    assert (preview.action, preview.target_revision, preview.changes) == (ReleaseAction.ROLLBACK, 1, ())
+    assert (preview.action, preview.target_revision, preview.changes) == (HelmReleaseAction.ROLLBACK, 1, ())
     assert (await bench.read_uids(new), await list_fields(bench, new)) == (uids, ["backup", "size"])
 
 
@@ -261,7 +261,7 @@ async def test_undo_without_helms_revision_never_downgrades_a_crd(bench, directo
     await bench.apply(build_crd_chart(directory, new))
     await bench.api.delete((await bench.read_history())[0].path)
     if directory == "crds":
-        assert (await bench.preview_and_apply(first, is_undo=True)).action is ReleaseAction.UPGRADE
+        assert (await bench.preview_and_apply(first, is_undo=True)).action is HelmReleaseAction.UPGRADE
     else:
         await require_refusal(bench, first, old, is_undo=True)
     assert await list_fields(bench, new) == ["backup", "size"]
@@ -323,7 +323,7 @@ async def test_failed_installation_is_repeated_with_its_install_hooks(bench):
     assert not (await bench.finish()).applied
     assert (bench.helm.commands, await bench.read(seed)) == (["install"], None)
     preview = await bench.preview_and_apply(build_chart(SETTINGS, seed))
-    assert (preview.action, preview.changes) == (ReleaseAction.INSTALL, ("+ configmap/settings",))
+    assert (preview.action, preview.changes) == (HelmReleaseAction.INSTALL, ("+ configmap/settings",))
     assert all(await bench.read_uids(SETTINGS, seed))
 
 
@@ -362,14 +362,14 @@ async def test_adoption_continues_a_release_and_its_undo_returns_it(bench, serve
     uids = await bench.read_uids(*templates)
 
     preview = await bench.preview_and_apply(build_chart(*templates, values={"color": "blue"}))
-    assert (preview.action, preview.is_adoption) == (ReleaseAction.UPGRADE, True)
+    assert (preview.action, preview.is_adoption) == (HelmReleaseAction.UPGRADE, True)
     assert preview.changes == ("~ values: color", "~ configmap/settings: data.color")
     assert [remark.kind for remark in preview.remarks] == [RemarkKind.VALUES_REPLACED]
     assert (await bench.read(COLORED))["data"] == {"color": "blue"}
 
-    assert (await bench.preview_and_apply(REMOVAL, is_undo=True)).action is ReleaseAction.ROLLBACK
+    assert (await bench.preview_and_apply(REMOVAL, is_undo=True)).action is HelmReleaseAction.ROLLBACK
     assert ((await bench.read(COLORED))["data"], await bench.read_uids(*templates)) == ({"color": "red"}, uids)
-    assert (await bench.preview_and_apply(REMOVAL)).action is ReleaseAction.NONE
+    assert (await bench.preview_and_apply(REMOVAL)).action is HelmReleaseAction.NONE
 
 
 async def test_users_release_stays_unchanged_by_a_removal_and_by_an_equal_entry(bench):
@@ -411,7 +411,7 @@ async def test_change_is_not_repeated_after_its_records_have_gone_back_in_time(b
     assert bench.helm.commands == ["install"]
     await bench.apply(chart, hooks=SKIP_HOOKS)
     assert (await bench.finish()).reason is ObservationReason.UNSPECIFIED
-    assert (await ReleaseStore(bench.api, bench.release).read_state()).restored_change == ""
+    assert (await HelmReleaseStore(bench.api, bench.release).read_state()).restored_change == ""
 
 
 async def test_removed_values_do_not_persist(bench):

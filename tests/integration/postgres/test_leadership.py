@@ -18,7 +18,7 @@ from fairlead_controller.store.errors import StorageFault, UnknownOutcome
 from fairlead_controller.store.key_sources import KeyKind, KeySource, ensure_key_file
 from fairlead_controller.store.opening import DatabaseLocation, open_exclusive
 from fairlead_controller.store.postgres import leased_connection, locks, writer
-from fairlead_controller.store.postgres.lease import TAKEOVER_SECONDS
+from fairlead_controller.store.postgres.lease import FAILOVER_SECONDS
 from fairlead_testing.controller.standbys.candidates import Candidates, read_messages, write_message
 from fairlead_testing.controller.tcp_proxy import TcpProxy
 from fairlead_testing.postgres import PostgresServer
@@ -62,7 +62,7 @@ async def test_standby_checks_its_key_before_it_waits(candidates: Candidates, ur
 async def test_frozen_leader_cannot_write_after_a_takeover(
     candidates: Candidates, url_file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moment: str
 ) -> None:
-    monkeypatch.setattr(locks, "TAKEOVER_SECONDS", 1.0)
+    monkeypatch.setattr(locks, "FAILOVER_SECONDS", 1.0)
     command = [sys.executable, "-m", "fairlead_testing.controller.frozen_leader", f"{tmp_path}/frozen", f"{url_file}"]
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     with subprocess.Popen([*command, moment], stdout=subprocess.PIPE, env=environment) as frozen:  # noqa: ASYNC220
@@ -117,7 +117,7 @@ async def test_long_transaction_and_queued_writes_keep_the_lease(candidates: Can
         released.wait(60)
 
     writes = asyncio.gather(leader.write(write_slowly), *(write_message(leader, "queued") for _ in range(50)))
-    finished, _ = await asyncio.wait([standby.task], timeout=TAKEOVER_SECONDS + 2)
+    finished, _ = await asyncio.wait([standby.task], timeout=FAILOVER_SECONDS + 2)
     released.set()
     await writes
     assert (finished, leader.has_lease()) == (set(), True)

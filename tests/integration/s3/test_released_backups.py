@@ -19,19 +19,19 @@ from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.controller.stored_backups import DirectoryBucket, join_chunks
 from fairlead_testing.images.fleet_images import build_small_image
-from fairlead_testing.released import Release, each_release_with, read_records
+from fairlead_testing.released import FairleadRelease, each_release_with, read_records
 from fairlead_testing.s3_server import S3Server
 
 pytestmark = each_release_with("s3")
 
 
 @pytest.fixture
-def bucket(release: Release, tmp_path: Path) -> Path:
+def bucket(release: FairleadRelease, tmp_path: Path) -> Path:
     """A directory with the release's objects."""
     return release.copy_files("s3", tmp_path / "bucket")
 
 
-def assert_restores(release: Release, directory: Path, url: str, endpoint: str, credentials: Path) -> None:
+def assert_restores(release: FairleadRelease, directory: Path, url: str, endpoint: str, credentials: Path) -> None:
     """Run `fairlead-controller restore`, and compare the result with the release's database and image."""
     key, data, image = release.write_key(directory), directory / "data", build_small_image(b"layer")
     source = ["--from", url, "--s3-endpoint", endpoint, "--s3-credentials-file", str(credentials)]
@@ -56,7 +56,7 @@ def assert_restores(release: Release, directory: Path, url: str, endpoint: str, 
 
 
 def test_controller_and_images_are_restored(
-    release: Release, bucket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    release: FairleadRelease, bucket: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(s3_restore, "S3Store", lambda settings: DirectoryBucket(bucket, settings))
     credentials = tmp_path / "credentials"
@@ -67,7 +67,7 @@ def test_controller_and_images_are_restored(
 @pytest.mark.external
 @pytest.mark.timeout(600)
 def test_controller_and_images_are_restored_from_a_real_server(
-    release: Release, bucket: Path, tmp_path: Path, s3: S3Server, prefix: str
+    release: FairleadRelease, bucket: Path, tmp_path: Path, s3: S3Server, prefix: str
 ) -> None:
     with s3.open_client() as client:
         for path in bucket.rglob("*.enc"):
@@ -76,7 +76,7 @@ def test_controller_and_images_are_restored_from_a_real_server(
     assert_restores(release, tmp_path, s3.build_url(prefix), s3.endpoint, s3.credentials_file)
 
 
-def test_snapshot_is_listed_and_decrypted(release: Release, bucket: Path, tmp_path: Path) -> None:
+def test_snapshot_is_listed_and_decrypted(release: FairleadRelease, bucket: Path, tmp_path: Path) -> None:
     """The controller's own snapshot directory has the same layout as the fleet's directory in S3."""
     [fleet], [metadata] = bucket.iterdir(), (release.directory / "snapshot").iterdir()
     expected, key = json.loads(metadata.read_text()), release.write_database(tmp_path, "DELETE FROM s3_settings;")

@@ -19,13 +19,13 @@ from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.model.fleet_image import ImageDeletion
-from fairlead_controller.ports import Clock, SnapshotStorage
 from fairlead_controller.process import setup
 from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.process.s3_backups import S3Backups
 from fairlead_controller.process.s3_restore import S3RestoreResult, restore_from_s3
 from fairlead_controller.store.key_sources import KeyKind, KeySource
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.wiring.ports import Clock, SnapshotStorage
 from fairlead_testing.controller.stored_backups import build_record, join_chunks
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
 from fairlead_testing.planner.world import build_node

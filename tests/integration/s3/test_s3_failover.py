@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_controller.config import create_system_clock
 from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.process import setup
@@ -20,6 +19,7 @@ from fairlead_controller.process.s3_restore import restore_from_s3
 from fairlead_controller.process.shared_dir import open_shared_dir
 from fairlead_controller.store import opening
 from fairlead_controller.store.opening import DatabaseLocation
+from fairlead_controller.wiring.config import create_system_clock
 from fairlead_testing.controller.stored_backups import build_record, join_chunks
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
 from fairlead_testing.postgres import PostgresServer, postgres_server, url_file

@@ -26,13 +26,13 @@ from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCop
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.status.fleet_concerns import list_s3_backup_concerns
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import s3_restore, setup
 from fairlead_controller.process.backup_restore import create_backup, restore_backup
 from fairlead_controller.process.controller_files import ControllerFiles, open_controller_files
 from fairlead_controller.process.shared_dir import open_shared_dir
 from fairlead_controller.store.sqlite.backup import backup_if_due
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.stored_backups import DirectoryBucket, build_record, join_chunks
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
 from fairlead_wire.errors import Invalid, Refused
@@ -275,8 +275,8 @@ def test_move_keeps_storage_that_is_mounted_twice(root: Path, mounted: str) -> N
     write_private(target / "hidden" if source.is_dir() else target, b"")
     before = {file for file in read_files(root / "data") if file[0].is_relative_to(source)}
     move = (
-        "from pathlib import Path; from fairlead_controller.process.shared_dir import take_over_shared_dir; "
-        "take_over_shared_dir(Path('data'), Path('share'), 'fleet', lambda: None)"
+        "from pathlib import Path; from fairlead_controller.process.shared_dir import claim_shared_dir; "
+        "claim_shared_dir(Path('data'), Path('share'), 'fleet', lambda: None)"
     )
     script = 'mount --bind "$0" "$1" && "$2" -c "$3"'
     command = ["unshare", "--mount", "sh", "-c", script, source, target, sys.executable, move]

@@ -22,7 +22,7 @@ from fairlead_testing.agent.tasks import (
     with_certificate_input,
     with_file_input,
 )
-from fairlead_testing.released import Release, each_release
+from fairlead_testing.released import FairleadRelease, each_release
 from fairlead_wire.errors import Refused
 from fairlead_wire.kubernetes.annotations import MANIFESTS, OWNER
 from fairlead_wire.protocol.actions import Action, ActionKind, EtcdDataParameters, Reconciliation
@@ -84,7 +84,7 @@ def test_saved_journal_loads_unchanged(tmp_path: Path) -> None:
 
 
 @each_release
-def test_released_agent_can_read_journal_after_rollback(tmp_path: Path, release: Release) -> None:
+def test_released_agent_can_read_journal_after_rollback(tmp_path: Path, release: FairleadRelease) -> None:
     """An agent rejects a journal with an unknown field, so connectivity checks are stored outside the assignment."""
     Journal(tmp_path).save(replace(FULL_STATE, assignment=replace(FULL_STATE.assignment, stopped=())))
     document = json.loads((tmp_path / FILE_NAME).read_text())

@@ -9,14 +9,14 @@ from ipaddress import ip_address
 import pytest
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.firewall import boot_firewall
+from fairlead_agent.firewall.boot_firewall import DROP_IN_FILE, RULES_FILE, UNIT_FILE, BootFirewall
+from fairlead_agent.firewall.node_firewall import NodeFirewallReconciler
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.journal import Journal
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.pod_network import boot_firewall
-from fairlead_agent.pod_network.boot_firewall import DROP_IN_FILE, RULES_FILE, UNIT_FILE, BootFirewall
-from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.node_firewall import (
     NodeAddresses,
@@ -36,7 +36,12 @@ def paths(tmp_path):
 
 
 def start_agent(paths, monotonic=lambda: 0.0):
-    host = LinuxHost(FactsReader("", ""), lambda path: "", paths, state=paths.resolve("/var/lib/fairlead"))
+    host = LinuxHost(
+        facts=FactsReader(controller="", agent_version=""),
+        guard=lambda path: "",
+        paths=paths,
+        state=paths.resolve("/var/lib/fairlead"),
+    )
     return BootFirewall(host, paths, monotonic)
 
 

@@ -26,7 +26,7 @@ CRI_DOCKERD = build_service("cri-dockerd", args=(POD_IMAGE_FLAG + PAUSE_BUILD,))
 
 def create_fetcher(runtime: FakeRuntime, *announced: str, fleet_images: bool = True) -> ImageFetcher:
     """Return a fetcher whose fleet announces these references but does not respond to pulls."""
-    fetcher = ImageFetcher(runtime, ImageSourcesCache(fleet_images))
+    fetcher = ImageFetcher(runtime=runtime, sources=ImageSourcesCache(fleet_images))
     images = [images_pb2.FleetImage(reference=name, digest=MANIFEST_DIGEST, image_id=IMAGE_ID) for name in announced]
     fetcher.update_sources(images_pb2.ImageSources(registries=["192.0.2.1:7072"], images=images))
     return fetcher
@@ -77,7 +77,7 @@ async def test_a_node_without_fleet_images_gets_the_pause_image_from_upstream() 
     assert (list_pulls(runtime), runtime.images) == ([PAUSE], {PAUSE_BUILD})
 
 
-@pytest.mark.parametrize("reference", catalog.get_release("v1.37.2").images.values())
+@pytest.mark.parametrize("reference", catalog.get_kubernetes_release("v1.37.2").images.values())
 def test_a_policy_that_allows_a_tag_allows_its_builds(reference: str) -> None:
     for policy in (NodePolicy(), NodePolicy(images=(reference,))):
         assert policy.find_image_refusal(add_build_tag(reference, [IMAGE_ID])) == ""

@@ -57,7 +57,13 @@ def prepare_host(root: Path, plugins: dict[str, str], *prefix: str) -> None:
 
 async def test_chained_plugin_survives_agent_restarts_and_new_settings(tmp_path: Path) -> None:
     paths = HostPaths(str(tmp_path))
-    host = LinuxHost(FactsReader("192.0.2.1", "0.1.0"), lambda path: "", paths, HostMounts(), tmp_path / "state")
+    host = LinuxHost(
+        facts=FactsReader(controller="192.0.2.1", agent_version="0.1.0"),
+        guard=lambda path: "",
+        paths=paths,
+        mounts=HostMounts(),
+        state=tmp_path / "state",
+    )
     live, assigned = paths.resolve(CONFLIST), FileSpec.from_content(CONFLIST, render_config(PTP))
     write_files(live.parent, {live.name: render_config(PTP, MESH)})
     await host.write_file(assigned, "lab")

@@ -64,7 +64,9 @@ def root(tmp_path: Path) -> Path:
 
 async def test_facts_cover_host_and_engine(root: Path) -> None:
     runtime = FakeRuntime(info=EngineInfo("26.1.5+dfsg1", "1.45", "/data/docker", "systemd", 2, True))
-    facts = await FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root))).read(runtime)
+    facts = await FactsReader(
+        controller="192.0.2.9", agent_version="0.1.0", address="10.0.0.7", paths=HostPaths(str(root))
+    ).read(runtime)
     assert (facts.machine_id, facts.os) == ("0123", "Debian GNU/Linux 13 (trixie)")
     assert (facts.docker_version, facts.docker_api, facts.docker_root) == ("26.1.5+dfsg1", "1.45", "/data/docker")
     assert (facts.cgroup_driver, facts.live_restore) == ("systemd", True)
@@ -87,7 +89,9 @@ class FailingRuntime(FakeRuntime):
 @pytest.mark.parametrize("runtime", [FakeRuntime(), FailingRuntime()])
 async def test_docker_facts_are_empty_while_docker_is_down(root: Path, runtime: FakeRuntime) -> None:
     runtime.stop_engine()
-    facts = await FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root))).read(runtime)
+    facts = await FactsReader(
+        controller="192.0.2.9", agent_version="0.1.0", address="10.0.0.7", paths=HostPaths(str(root))
+    ).read(runtime)
     assert (facts.docker_version, facts.docker_api) == ("", "")
     assert facts.machine_id == "0123"
 
@@ -110,13 +114,21 @@ async def test_pods_get_resolvers_that_they_can_reach(
     (root / "etc/resolv.conf").symlink_to("/run/systemd/resolve/stub-resolv.conf")
     if resolved is not None:
         (root / "run/systemd/resolve/resolv.conf").write_text(resolved)
-    facts = await FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root))).read(FakeRuntime())
+    facts = await FactsReader(
+        controller="192.0.2.9", agent_version="0.1.0", address="10.0.0.7", paths=HostPaths(str(root))
+    ).read(FakeRuntime())
     assert facts.resolv_conf == wanted
     assert facts.stub_resolvers == (() if wanted == "/etc/resolv.conf" else ("127.0.0.53",))
 
 
 async def test_switch_to_stub_with_same_servers_is_reported(root: Path) -> None:
-    reader = FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root)), routes=root / "none")
+    reader = FactsReader(
+        controller="192.0.2.9",
+        agent_version="0.1.0",
+        address="10.0.0.7",
+        paths=HostPaths(str(root)),
+        routes=root / "none",
+    )
     initial_facts = await reader.read(FakeRuntime())
     (root / "run/systemd/resolve").mkdir(parents=True)
     (root / "etc/resolv.conf").rename(root / "run/systemd/resolve/resolv.conf")
@@ -127,7 +139,13 @@ async def test_switch_to_stub_with_same_servers_is_reported(root: Path) -> None:
 
 
 async def test_changed_resolvers_are_reported_once_stable(root: Path) -> None:
-    reader = FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root)), routes=root / "none")
+    reader = FactsReader(
+        controller="192.0.2.9",
+        agent_version="0.1.0",
+        address="10.0.0.7",
+        paths=HostPaths(str(root)),
+        routes=root / "none",
+    )
     initial_facts = await reader.read(FakeRuntime())
     assert (initial_facts.resolvers, initial_facts.search_domains) == (("192.0.2.53",), ())
     change_task = asyncio.create_task(reader.wait_for_network_change(initial_facts, period=0.01))
@@ -145,7 +163,9 @@ async def test_new_address_is_reported_without_new_session(root: Path, tmp_path:
     """This happens when `ip address add` restores the lost address of a control plane node."""
     routes = tmp_path / "fib_trie"
     routes.write_text(ROUTES)
-    reader = FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root)), routes=routes)
+    reader = FactsReader(
+        controller="192.0.2.9", agent_version="0.1.0", address="10.0.0.7", paths=HostPaths(str(root)), routes=routes
+    )
     initial_facts = await reader.read(FakeRuntime())
     assert initial_facts.addresses == ("10.0.0.7", "172.17.0.1")
     change_task = asyncio.create_task(reader.wait_for_network_change(initial_facts, period=0.01))
@@ -157,7 +177,13 @@ async def test_new_address_is_reported_without_new_session(root: Path, tmp_path:
 async def test_agent_follows_current_host_resolvers(root: Path, tmp_path: Path) -> None:
     agent_file = tmp_path / "own"
     agent_file.write_text("nameserver 192.0.2.1\n")
-    reader = FactsReader("192.0.2.9", "0.1.0", "10.0.0.7", HostPaths(str(root)), agent_resolv_conf=agent_file)
+    reader = FactsReader(
+        controller="192.0.2.9",
+        agent_version="0.1.0",
+        address="10.0.0.7",
+        paths=HostPaths(str(root)),
+        agent_resolv_conf=agent_file,
+    )
     await reader.read(FakeRuntime())
     assert agent_file.read_text() == "nameserver 192.0.2.53\n"
     (root / "etc/resolv.conf").write_text("")

@@ -59,7 +59,9 @@ class Node:
 
     def __post_init__(self) -> None:
         refusal = lambda reference: self.refused.get(reference, "")  # noqa: E731
-        self.fetcher = ImageFetcher(self.runtime, ImageSourcesCache(), self.trust, refusal)
+        self.fetcher = ImageFetcher(
+            runtime=self.runtime, sources=ImageSourcesCache(), trust=self.trust, refusal=refusal
+        )
         images = [images_pb2.FleetImage(reference=name, digest=DIGEST, image_id=IMAGE_ID) for name in self.offered]
         self.fetcher.update_sources(images_pb2.ImageSources(registries=self.registries, images=images))
 
@@ -248,7 +250,7 @@ def test_pause_image_is_pulled_again_after_pruning() -> None:
 async def test_pause_image_is_restored_from_local_backup(tmp_path: Path) -> None:
     runtime = FakeRuntime([PAUSE])
     backups = ImageBackups(runtime, tmp_path)
-    fetcher = ImageFetcher(runtime, backups=backups)
+    fetcher = ImageFetcher(runtime=runtime, backups=backups)
     for _ in range(3):
         await fetcher.fetch_auxiliary_images(CRI)
         assert runtime.images == {PAUSE}
@@ -283,7 +285,7 @@ async def test_volume_helper_image_is_restored_from_local_backup(tmp_path: Path)
     backups = ImageBackups(runtime, tmp_path)
     await backups.install(shell_image)
     runtime.images.clear()
-    await ImageFetcher(runtime, backups=backups).fetch_if_allowed(shell_image)
+    await ImageFetcher(runtime=runtime, backups=backups).fetch_if_allowed(shell_image)
     assert runtime.images == {shell_image}
 
 

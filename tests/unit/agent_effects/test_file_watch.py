@@ -17,7 +17,10 @@ from fairlead_wire.protocol.assignment import FileSpec
 @pytest.fixture
 def host(tmp_path: Path) -> LinuxHost:
     return LinuxHost(
-        FactsReader("192.0.2.1", "0"), lambda path: "", HostPaths(str(tmp_path / "root")), state=tmp_path / "state"
+        facts=FactsReader(controller="192.0.2.1", agent_version="0"),
+        guard=lambda path: "",
+        paths=HostPaths(str(tmp_path / "root")),
+        state=tmp_path / "state",
     )
 
 

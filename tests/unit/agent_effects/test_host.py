@@ -24,8 +24,15 @@ CLUSTER = "lab"
 
 
 def build_host(namespace: NamespaceHost, state: Path) -> LinuxHost:
-    facts = FactsReader("192.0.2.1", "0.1.0")
-    return LinuxHost(facts, lambda path: "", namespace.paths, namespace.mounts, state, generate_marker=lambda: "mark")
+    facts = FactsReader(controller="192.0.2.1", agent_version="0.1.0")
+    return LinuxHost(
+        facts=facts,
+        guard=lambda path: "",
+        paths=namespace.paths,
+        mounts=namespace.mounts,
+        state=state,
+        generate_marker=lambda: "mark",
+    )
 
 
 @pytest.fixture
@@ -86,11 +93,16 @@ async def test_kernel_settings_changed_by_components_are_restored(other_host: Na
     for setting in (overcommit, panic):
         setting.parent.mkdir(parents=True)
         setting.write_text("0\n")
-    facts = FactsReader("192.0.2.1", "0.1.0")
+    facts = FactsReader(controller="192.0.2.1", agent_version="0.1.0")
 
     def create_host() -> LinuxHost:
         return LinuxHost(
-            facts, lambda path: "", other_host.paths, other_host.mounts, tmp_path, proc_sys=tmp_path / "sys"
+            facts=facts,
+            guard=lambda path: "",
+            paths=other_host.paths,
+            mounts=other_host.mounts,
+            state=tmp_path,
+            proc_sys=tmp_path / "sys",
         )
 
     for _ in range(2):  # The node may join again.
@@ -111,7 +123,9 @@ async def test_logind_directory_is_removed_only_if_the_kubelet_created_it(tmp_pa
     directory.parent.mkdir(parents=True)
     if existed:
         directory.mkdir()
-    host = LinuxHost(FactsReader("", ""), lambda path: "", paths, state=tmp_path)
+    host = LinuxHost(
+        facts=FactsReader(controller="", agent_version=""), guard=lambda path: "", paths=paths, state=tmp_path
+    )
     await host.make_directory("/var/lib/kubelet", CLUSTER)
     directory.mkdir(exist_ok=True)  # The kubelet does this when it starts.
     await host.undo_ledger(CLUSTER)
@@ -226,9 +240,9 @@ async def test_failures_include_remedy(host: LinuxHost, other_host: NamespaceHos
 async def test_boot_id_changes_with_marker_in_run(tmp_path: Path) -> None:
     markers = iter(["one", "two"])
     host = LinuxHost(
-        FactsReader("192.0.2.1", "0.1.0"),
-        lambda path: "",
-        HostPaths(str(tmp_path)),
+        facts=FactsReader(controller="192.0.2.1", agent_version="0.1.0"),
+        guard=lambda path: "",
+        paths=HostPaths(str(tmp_path)),
         state=tmp_path / "state",
         generate_marker=lambda: next(markers),
     )

@@ -27,7 +27,7 @@ from fairlead_wire.protocol.inspection import InspectHost, Inspection, Packet, S
 def build_inspection(
     runtime: FakeRuntime, tmp_path: Path, seconds: float = TIMEOUT_SECONDS, **options: object
 ) -> HostInspection:
-    reader = FactsReader("192.0.2.1", "0.1.0", "192.0.2.11")
+    reader = FactsReader(controller="192.0.2.1", agent_version="0.1.0", address="192.0.2.11")
 
     async def read_facts() -> Facts:
         return await reader.read(runtime)

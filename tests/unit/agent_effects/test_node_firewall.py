@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from fairlead_agent.firewall import firewall_table
+from fairlead_agent.firewall.boot_firewall import DROP_IN_FILE, RULES_FILE, BootFirewall
+from fairlead_agent.firewall.node_firewall import NodeFirewallReconciler
+from fairlead_agent.firewall.node_firewall_rules import TABLE
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.inspection.rules import read_host_rule_sets
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.pod_network import firewall_table
-from fairlead_agent.pod_network.boot_firewall import DROP_IN_FILE, RULES_FILE, BootFirewall
-from fairlead_agent.pod_network.node_firewall import NodeFirewallReconciler
-from fairlead_agent.pod_network.node_firewall_rules import TABLE
 from fairlead_testing.agent.firewall_network import Host, create_host, is_delivered
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Assignment
@@ -239,7 +239,12 @@ async def test_saved_rules_close_the_ports_without_an_agent(hosts, tmp_path):
     for directory in ("/run/systemd/system", "/sbin"):
         paths.resolve(directory).mkdir(parents=True)
     paths.resolve("/sbin/nft").touch()
-    boot = BootFirewall(LinuxHost(FactsReader("", ""), lambda path: "", paths, state=tmp_path), paths)
+    boot = BootFirewall(
+        LinuxHost(
+            facts=FactsReader(controller="", agent_version=""), guard=lambda path: "", paths=paths, state=tmp_path
+        ),
+        paths,
+    )
     await hosts.node.build_reconciler(build_world({}).assignments["id-lab-1"]).save(boot)
 
     await hosts.node.run(f"nft --file {paths.resolve(RULES_FILE)}")

@@ -28,7 +28,7 @@ async def fail_to_fetch(
     runtime: FakeRuntime, reference: str, sources: images_pb2.ImageSources, fleet_images: bool = True
 ) -> str:
     """Return the error of a fetch that must fail."""
-    fetcher = ImageFetcher(runtime, ImageSourcesCache(fleet_images))
+    fetcher = ImageFetcher(runtime=runtime, sources=ImageSourcesCache(fleet_images))
     fetcher.update_sources(sources)
     with pytest.raises(NoSuchImage) as caught:
         await fetcher.fetch_if_allowed(reference)

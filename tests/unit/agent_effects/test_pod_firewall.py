@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from fairlead_agent.firewall.pod_firewall import PodFirewallReconciler
+from fairlead_agent.firewall.pod_firewall_rules import TABLE
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.pod_attachments import parse_cni_result
 from fairlead_agent.machine.view import PersistentState
-from fairlead_agent.pod_network.attachments import parse_cni_result
-from fairlead_agent.pod_network.pod_firewall import PodFirewallReconciler
-from fairlead_agent.pod_network.pod_firewall_rules import TABLE
 from fairlead_wire.protocol.assignment import Assignment, FileSpec
 from fairlead_wire.protocol.conditions import POD_FIREWALL
 from fairlead_wire.protocol.pod_firewall import POD_FIREWALL_PATH, PodFirewall, encode_pod_firewall, find_pod_firewall

@@ -33,7 +33,10 @@ class Server:
     def create_reconciler(self) -> PodLoginReconciler:
         paths = HostPaths(str(self.directory / "root"))
         host = LinuxHost(
-            FactsReader("192.0.2.1", "0.1.0", "", paths), lambda path: "", paths, state=self.directory / "state"
+            facts=FactsReader(controller="192.0.2.1", agent_version="0.1.0", address="", paths=paths),
+            guard=lambda path: "",
+            paths=paths,
+            state=self.directory / "state",
         )
         return PodLoginReconciler(host, lambda: self.desired, lambda: self.has_kubelet)
 

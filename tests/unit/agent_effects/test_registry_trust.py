@@ -52,9 +52,10 @@ class Server:
 
     def create_trust(self) -> RegistryTrust:
         paths = HostPaths(str(self.directory / "root"))
-        reader = FactsReader("192.0.2.1", "0.1.0", "", paths)
+        reader = FactsReader(controller="192.0.2.1", agent_version="0.1.0", address="", paths=paths)
         return RegistryTrust(
-            LinuxHost(reader, lambda path: "", paths, state=self.directory / "state"), lambda: self.identity
+            LinuxHost(facts=reader, guard=lambda path: "", paths=paths, state=self.directory / "state"),
+            lambda: self.identity,
         )
 
     def read_files(self) -> dict[str, bytes]:

@@ -17,14 +17,14 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.policy import load_policy
 from fairlead_testing.agent.fake_runtime import FakeRuntime
-from fairlead_testing.released import NODES, Release, each_release
+from fairlead_testing.released import NODES, FairleadRelease, each_release
 
 pytestmark = each_release
 STATE = "control-plane/state"
 
 
 @pytest.mark.parametrize("node", NODES)
-def test_node_keeps_its_identity(release: Release, node: str) -> None:
+def test_node_keeps_its_identity(release: FairleadRelease, node: str) -> None:
     [welcome, *_] = [
         response.welcome
         for response in release.read_session(node, "controller", session_pb2.SessionResponse)
@@ -35,7 +35,7 @@ def test_node_keeps_its_identity(release: Release, node: str) -> None:
     assert identity.node_id == welcome.node_id != ""
 
 
-def test_every_ledger_entry_is_read(release: Release) -> None:
+def test_every_ledger_entry_is_read(release: FairleadRelease) -> None:
     state = release.directory / STATE
     for cluster in list_ledgers(state):
         lines = (state / "ledger" / cluster / "entries").read_text().splitlines()
@@ -45,11 +45,11 @@ def test_every_ledger_entry_is_read(release: Release) -> None:
     assert "released" in list_ledgers(state)
 
 
-def test_node_policy_is_read(release: Release) -> None:
+def test_node_policy_is_read(release: FairleadRelease) -> None:
     assert load_policy(release.directory / STATE / "policy.json").docker == "full"
 
 
-async def test_snapshot_is_listed_with_all_metadata(release: Release, tmp_path: Path) -> None:
+async def test_snapshot_is_listed_with_all_metadata(release: FairleadRelease, tmp_path: Path) -> None:
     [metadata] = (release.directory / "snapshot").iterdir()
     directory = tmp_path / SNAPSHOTS.lstrip("/")
     directory.mkdir(parents=True)

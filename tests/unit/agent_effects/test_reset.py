@@ -29,7 +29,13 @@ async def start_component(task):
 
 async def test_mounted_volumes_and_data_directories_survive(other_host, tmp_path):
     top = other_host.top
-    host = LinuxHost(FactsReader("", ""), lambda path: "", other_host.paths, other_host.mounts, tmp_path / "state")
+    host = LinuxHost(
+        facts=FactsReader(controller="", agent_version=""),
+        guard=lambda path: "",
+        paths=other_host.paths,
+        mounts=other_host.mounts,
+        state=tmp_path / "state",
+    )
     await host.make_directory(f"{top}/kubelet:rshared", "lab")
     await host.write_file(FileSpec.from_content(f"{top}/kubernetes/key", "secret"), "lab")
     for directory in ("volume", "etcd", "kubelet/pod"):

@@ -99,7 +99,9 @@ class SeedNode:
         files = SeedFiles(self.directory, lambda: self.identity, self.sign, lambda: self.now)
         self.sign_count = 0
         self.refuses_signing = False
-        self.reconciler = SeedReconciler(self.engine, files, self.fetch, self.prober, start_seconds=0.0, **options)
+        self.reconciler = SeedReconciler(
+            engine=self.engine, files=files, fetch=self.fetch, prober=self.prober, start_seconds=0.0, **options
+        )
 
     async def sign(self, request: bytes) -> str:
         if self.refuses_signing:

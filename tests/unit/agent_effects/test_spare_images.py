@@ -26,7 +26,7 @@ class Holder:
         self.runtime, self.sources = FakeRuntime(()), ImageSourcesCache()
         self.now = self.usage = 0.0
         self.collector = ImageGarbageCollector(self.runtime, state, PersistentState, lambda: 0.0, lambda: self.now)
-        self.fetcher = ImageFetcher(self.runtime, self.sources, on_fetched=self.collector.record_fetch)
+        self.fetcher = ImageFetcher(runtime=self.runtime, sources=self.sources, on_fetched=self.collector.record_fetch)
         self.keeper = SpareImageKeeper(self.sources, state, self.fetcher.fetch_fleet_build, lambda: self.usage)
 
     def announce(self, *spares: str, build: str = "a") -> str:

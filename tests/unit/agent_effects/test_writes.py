@@ -24,8 +24,10 @@ CLUSTER = "lab"
 @pytest.fixture
 def host(tmp_path: Path) -> LinuxHost:
     (tmp_path / "root").mkdir()
-    reader = FactsReader("192.0.2.1", "0.1.0")
-    return LinuxHost(reader, lambda path: "", HostPaths(str(tmp_path / "root")), state=tmp_path / "state")
+    reader = FactsReader(controller="192.0.2.1", agent_version="0.1.0")
+    return LinuxHost(
+        facts=reader, guard=lambda path: "", paths=HostPaths(str(tmp_path / "root")), state=tmp_path / "state"
+    )
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_agent.releases.decide import (
+from fairlead_agent.helm_releases.decide import (
     Verdict,
     assess_release,
     choose_action,
@@ -15,13 +15,13 @@ from fairlead_agent.releases.decide import (
     skip_run,
     start_run,
 )
-from fairlead_agent.releases.records import FAILED, RUNNING, SUCCEEDED, HelmRevision, ReleaseState, Run
-from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, Release, ReleaseAction
+from fairlead_agent.helm_releases.records import FAILED, RUNNING, SUCCEEDED, HelmReleaseState, HelmRevision, Run
+from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, HelmRelease, HelmReleaseAction
 from fairlead_wire.protocol.assignment import ObservationReason
 
-FIRST = Release("shop", "app", "first", digest="old")
-SECOND = Release("shop", "app", "second", earlier_ids=("first",), digest="new")
-UNDO = Release("shop", "app", "third", earlier_ids=("second", "first"), digest="old", is_undo=True)
+FIRST = HelmRelease("shop", "app", "first", digest="old")
+SECOND = HelmRelease("shop", "app", "second", earlier_ids=("first",), digest="new")
+UNDO = HelmRelease("shop", "app", "third", earlier_ids=("second", "first"), digest="old", is_undo=True)
 REMOVAL = replace(UNDO, digest="", is_undo=False)
 INSTALLED = Run("first", (), "old", SUCCEEDED, deployed={"old": "uid-1"})
 UPGRADED = Run("second", ("first",), "new", SUCCEEDED, base=1, deployed={"old": "uid-1", "new": "uid-2"})
@@ -31,7 +31,7 @@ NO_REASON, DIFFERS = ObservationReason.UNSPECIFIED, ObservationReason.RELEASE_DI
 
 def build_state(run, *statuses, restored_change=""):
     history = (HelmRevision(number, status, f"uid-{number}") for number, status in enumerate(statuses, 1))
-    return ReleaseState(tuple(history), run, restored_change)
+    return HelmReleaseState(tuple(history), run, restored_change)
 
 
 def assess(release, state):
@@ -69,37 +69,37 @@ def test_after_a_restore_helm_runs_only_for_a_new_change_with_a_decision_about_h
 def test_a_release_that_fairlead_does_not_manage_is_not_uninstalled(run):
     state = build_state(run, "deployed")
     assert is_up_to_date(REMOVAL, state)
-    assert choose_action(REMOVAL, state) == (ReleaseAction.NONE, None)
+    assert choose_action(REMOVAL, state) == (HelmReleaseAction.NONE, None)
     recorded = replace(state, run=skip_run(REMOVAL, run))
     assert (assess(REMOVAL, recorded), recorded.managed_run) == ((Verdict.SETTLED, NO_REASON), None)
 
 
 def test_an_undo_rolls_back_only_to_the_revision_that_fairlead_deployed():
     state = build_state(UPGRADED, "superseded", "deployed")
-    assert choose_action(UNDO, state) == (ReleaseAction.ROLLBACK, state.history[0])
-    assert choose_action(replace(UNDO, is_undo=False), state) == (ReleaseAction.UPGRADE, None)
+    assert choose_action(UNDO, state) == (HelmReleaseAction.ROLLBACK, state.history[0])
+    assert choose_action(replace(UNDO, is_undo=False), state) == (HelmReleaseAction.UPGRADE, None)
     reinstalled = replace(state, history=tuple(replace(item, uid=f"other-{item.number}") for item in state.history))
-    assert choose_action(UNDO, reinstalled) == (ReleaseAction.UPGRADE, None)
+    assert choose_action(UNDO, reinstalled) == (HelmReleaseAction.UPGRADE, None)
 
 
 def test_undo_of_an_adoption_never_uninstalls():
     state, undo = build_state(None, "deployed"), replace(REMOVAL, is_undo=True)
     upgraded = build_state(start_run(FIRST, state, "node"), "superseded", "deployed")
     upgraded = replace(upgraded, run=complete_run(upgraded.run, upgraded.history))
-    assert choose_action(undo, upgraded) == (ReleaseAction.ROLLBACK, upgraded.history[0])
-    assert choose_action(undo, replace(upgraded, history=upgraded.history[1:])) == (ReleaseAction.NONE, None)
+    assert choose_action(undo, upgraded) == (HelmReleaseAction.ROLLBACK, upgraded.history[0])
+    assert choose_action(undo, replace(upgraded, history=upgraded.history[1:])) == (HelmReleaseAction.NONE, None)
     retried = replace(upgraded, run=start_run(undo, upgraded, "node"))
-    assert choose_action(undo, retried)[0] is ReleaseAction.ROLLBACK
-    assert choose_action(REMOVAL, upgraded) == (ReleaseAction.UNINSTALL, None)
+    assert choose_action(undo, retried)[0] is HelmReleaseAction.ROLLBACK
+    assert choose_action(REMOVAL, upgraded) == (HelmReleaseAction.UNINSTALL, None)
 
 
 def test_only_fairleads_own_failed_installation_is_installed_again():
     failed = replace(start_run(FIRST, build_state(None), "node"), phase=FAILED)
-    assert choose_action(SECOND, build_state(failed, "failed"))[0] is ReleaseAction.INSTALL
-    assert choose_action(SECOND, build_state(failed, "failed", "deployed"))[0] is ReleaseAction.UPGRADE
-    assert choose_action(SECOND, build_state(None, "failed"))[0] is ReleaseAction.UPGRADE
+    assert choose_action(SECOND, build_state(failed, "failed"))[0] is HelmReleaseAction.INSTALL
+    assert choose_action(SECOND, build_state(failed, "failed", "deployed"))[0] is HelmReleaseAction.UPGRADE
+    assert choose_action(SECOND, build_state(None, "failed"))[0] is HelmReleaseAction.UPGRADE
     completed = complete_run(failed, build_state(None, "deployed").history)
-    assert choose_action(SECOND, build_state(completed, "superseded", "failed"))[0] is ReleaseAction.UPGRADE
+    assert choose_action(SECOND, build_state(completed, "superseded", "failed"))[0] is HelmReleaseAction.UPGRADE
 
 
 def test_attempts_are_counted_for_each_change():

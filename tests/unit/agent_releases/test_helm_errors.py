@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from fairlead_agent.effects import HostFailure
-from fairlead_agent.releases.api import ReleaseError
-from fairlead_agent.releases.container import HelmResult
-from fairlead_agent.releases.helm import ApiAccess, Command, Helm
-from fairlead_wire.kubernetes.helm_releases import Chart, Release, ReleaseAction, ReleaseRequest
+from fairlead_agent.helm_releases.api import HelmReleaseError
+from fairlead_agent.helm_releases.container import HelmResult
+from fairlead_agent.helm_releases.helm import ApiAccess, Command, Helm
+from fairlead_wire.kubernetes.helm_releases import Chart, HelmRelease, HelmReleaseAction, HelmReleaseRequest
 
 REFUSED = "dial tcp 127.0.0.1:6443: connect: connection refused"
 APPLY_FAILED = "failed to create resource: server-side apply failed for object shop/settings /v1, Kind=ConfigMap"
@@ -40,8 +40,10 @@ FAILURES = {
 async def run_upgrade(error, warning="upgrade failed"):
     log = f'level=WARN msg="{warning}" name=app\nError: UPGRADE FAILED: {error}\n'
     program = AsyncMock(**{"run.return_value": HelmResult(1, error=log)})
-    request = ReleaseRequest(Release("shop", "app"), Chart(), "helm")
-    await Helm(program, request, ApiAccess("https://127.0.0.1:6443", b"", {})).execute(Command(ReleaseAction.UPGRADE))
+    request = HelmReleaseRequest(HelmRelease("shop", "app"), Chart(), "helm")
+    await Helm(program, request, ApiAccess("https://127.0.0.1:6443", b"", {})).execute(
+        Command(HelmReleaseAction.UPGRADE)
+    )
 
 
 @pytest.mark.parametrize("error", INTERRUPTIONS.values(), ids=INTERRUPTIONS)
@@ -52,6 +54,6 @@ async def test_losing_the_api_server_is_an_interruption(error):
 
 @pytest.mark.parametrize("error", FAILURES.values(), ids=FAILURES)
 async def test_a_failure_of_the_chart_is_reported_even_after_a_warning_about_the_connection(error):
-    with pytest.raises(ReleaseError) as raised:
+    with pytest.raises(HelmReleaseError) as raised:
         await run_upgrade(error, warning=INTERRUPTIONS["stopped"])
     assert str(raised.value) == error.replace("\n", " ")

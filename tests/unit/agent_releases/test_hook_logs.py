@@ -6,16 +6,16 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from fairlead_agent.releases.api import KubernetesApi
-from fairlead_agent.releases.container import HelmResult
-from fairlead_agent.releases.helm import ApiAccess, Helm
-from fairlead_agent.releases.records import HelmRecord, encode_record
-from fairlead_agent.releases.runner import ReleaseRunner
-from fairlead_agent.releases.store import ReleaseStore
+from fairlead_agent.helm_releases.api import KubernetesApi
+from fairlead_agent.helm_releases.container import HelmResult
+from fairlead_agent.helm_releases.helm import ApiAccess, Helm
+from fairlead_agent.helm_releases.records import HelmRecord, encode_record
+from fairlead_agent.helm_releases.runner import HelmReleaseRunner
+from fairlead_agent.helm_releases.store import HelmReleaseStore
 from fairlead_testing.releases.charts import build_chart, build_object
 from fairlead_testing.simulation.releases.apiserver import FakeApiServer
 from fairlead_testing.simulation.releases.helm import NAMESPACE, PODS, SECRETS
-from fairlead_wire.kubernetes.helm_releases import Release, ReleaseRequest
+from fairlead_wire.kubernetes.helm_releases import HelmRelease, HelmReleaseRequest
 
 PASSWORD, CAUSE = "correct-horse", "password authentication failed"
 LOG = f"+ psql -W {PASSWORD}\n{CAUSE}\n"
@@ -63,11 +63,11 @@ class FailingHook:
         if has_secret:
             self.apiserver.merge(LOGIN, {"data": DATA}, 0)
         chart = replace(build_chart(), values=self.values)
-        release = Release(NAMESPACE, "app", "change", digest=chart.digest)
+        release = HelmRelease(NAMESPACE, "app", "change", digest=chart.digest)
         api = KubernetesApi(self)
-        helm = Helm(self, ReleaseRequest(release, chart, "helm"), ApiAccess("", b"", {}))
-        await ReleaseRunner(api, helm, "node").run(0)
-        return (await ReleaseStore(api, release).read_state()).run.message
+        helm = Helm(self, HelmReleaseRequest(release, chart, "helm"), ApiAccess("", b"", {}))
+        await HelmReleaseRunner(api, helm, "node").run(0)
+        return (await HelmReleaseStore(api, release).read_state()).run.message
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@
 
 import pytest
 
-from fairlead_agent.releases.api import ReleaseError
-from fairlead_agent.releases.manifests import describe_change, omit_objects, parse_objects
+from fairlead_agent.helm_releases.api import HelmReleaseError
+from fairlead_agent.helm_releases.manifests import describe_change, omit_objects, parse_objects
 
 MANIFEST = """\
 ---
@@ -57,7 +57,7 @@ def test_omitting_an_object_leaves_the_others_unchanged(position):
 
 
 def test_a_parse_error_names_the_template_and_not_its_text():
-    with pytest.raises(ReleaseError, match=r"app/templates/secret\.yaml") as raised:
+    with pytest.raises(HelmReleaseError, match=r"app/templates/secret\.yaml") as raised:
         parse_objects("# Source: app/templates/secret.yaml\npassword: *correct-horse", "shop")
     assert "horse" not in str(raised.value)
     assert raised.value.__suppress_context__

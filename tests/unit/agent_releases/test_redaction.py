@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from fairlead_agent.releases.api import ReleaseError
-from fairlead_agent.releases.records import HelmRecord
-from fairlead_agent.releases.redaction import HIDDEN, list_release_secrets, redact
+from fairlead_agent.helm_releases.api import HelmReleaseError
+from fairlead_agent.helm_releases.records import HelmRecord
+from fairlead_agent.helm_releases.redaction import HIDDEN, list_release_secrets, redact
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ def test_values_with_secret_keys_are_hidden(values, shown):
 
 @pytest.mark.parametrize("values", ["a: [", "a: *unknown", "a: 1\n---\n{", "a\0:\0 \0b\0", "a: \udcff", "[" * 5000])
 def test_unreadable_values_are_an_error(values):
-    with pytest.raises(ReleaseError):
+    with pytest.raises(HelmReleaseError):
         list_release_secrets([values])
 
 

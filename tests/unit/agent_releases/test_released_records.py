@@ -3,10 +3,10 @@
 import base64
 import json
 
-from fairlead_agent.releases.decide import Verdict, assess_release
-from fairlead_agent.releases.memory import RunMemory
-from fairlead_agent.releases.store import ReleaseStore
-from fairlead_controller.plan.desired.releases import read_chart, read_releases
+from fairlead_agent.helm_releases.decide import Verdict, assess_release
+from fairlead_agent.helm_releases.memory import RunMemory
+from fairlead_agent.helm_releases.store import HelmReleaseStore
+from fairlead_controller.plan.desired.helm_releases import read_chart, read_helm_releases
 from fairlead_testing.released import each_release_with
 from fairlead_testing.simulation.releases.apiserver import FakeApiServer
 from fairlead_wire.kubernetes.helm_releases import (
@@ -45,14 +45,14 @@ def has_every_field(value, text):
 
 def test_every_field_of_the_revision_is_read(release):
     cluster = read_cluster(release)
-    assert has_every_field(read_releases(cluster)[KEY], cluster.files[RELEASE_FILE_PREFIX + KEY])
+    assert has_every_field(read_helm_releases(cluster)[KEY], cluster.files[RELEASE_FILE_PREFIX + KEY])
     assert has_every_field(read_chart(cluster.files, KEY), cluster.files[CHART_FILE_PREFIX + KEY])
 
 
 async def test_records_in_the_cluster_show_a_completed_change(release):
     objects = json.loads(release.read_text("helm/objects.json"))
-    desired = read_releases(read_cluster(release))[KEY]
-    store = ReleaseStore(RecordedApi(objects), desired)
+    desired = read_helm_releases(read_cluster(release))[KEY]
+    store = HelmReleaseStore(RecordedApi(objects), desired)
     state = await store.read_state()
 
     stored_run = objects[f"{RUN_SECRETS_PATH}/{desired.run_secret_name}"]["data"][RUN_KEY]
@@ -69,4 +69,4 @@ async def test_records_in_the_cluster_show_a_completed_change(release):
 def test_agent_still_notices_an_etcd_restore(release):
     file = release.directory / "control-plane/state/releases.json"
     cluster_id = json.loads(file.read_text())["cluster_id"]
-    assert RunMemory(file).is_behind(cluster_id, read_releases(read_cluster(release))[KEY], None)
+    assert RunMemory(file).is_behind(cluster_id, read_helm_releases(read_cluster(release))[KEY], None)

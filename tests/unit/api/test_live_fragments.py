@@ -6,7 +6,7 @@ import asyncio
 
 from markupsafe import Markup
 
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.web.live_fragments import ContainerFragment, LiveFragments
 from fairlead_testing.virtual_time import run_virtual
 

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
-from fairlead_controller.api.actions import release_review
-from fairlead_controller.api.actions.release_review import ReleaseReview
+from fairlead_controller.api.actions import helm_review
+from fairlead_controller.api.actions.helm_review import HelmReleaseReview
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
 from fairlead_controller.spec.error_messages import find_unknown_keys
@@ -23,7 +23,7 @@ def test_release_preview_leaves_the_remedy_to_the_bundle_check(check: str, has_r
     cause = "Could not preview release a/b: Cannot pull image fairlead/helm:4.3.2: not found in the fleet registry."
     message = f"{cause} Run `fairlead bundle import FILE`."
     response = clusters_pb2.PlanClusterResponse(findings=[nodes_pb2.Finding(check=check)])
-    ReleaseReview(unavailable={"a/b": message}).add_to_plan(response)
+    HelmReleaseReview(unavailable={"a/b": message}).add_to_plan(response)
     [warning] = response.impacts
     assert ("a/b" in warning.message, "bundle import" in warning.message) == (True, has_remedy)
 
@@ -35,10 +35,10 @@ async def test_pinned_helm_image_counts_as_missing_if_it_is_lost(is_lost, monkey
     plan = Mock(previous=None, release_statuses={})
     plan.state.cluster = replace(cluster, image_pins={helm: {"linux/amd64": "sha256:1"}})
     images = Mock(lost={normalize_reference(helm): {}} if is_lost else {}, recovering=set(), inventory=Mock(tags={}))
-    monkeypatch.setattr(release_review, "list_changed_releases", lambda *_: [Mock(key="a/b")])
-    monkeypatch.setattr(release_review, "fetch_previews", AsyncMock(return_value={"a/b": "cannot pull"}))
-    monkeypatch.setattr(release_review, "_build_message", Mock())
-    review = await release_review.review_releases(Mock(images=images), plan)
+    monkeypatch.setattr(helm_review, "list_changed_helm_releases", lambda *_: [Mock(key="a/b")])
+    monkeypatch.setattr(helm_review, "fetch_previews", AsyncMock(return_value={"a/b": "cannot pull"}))
+    monkeypatch.setattr(helm_review, "_build_message", Mock())
+    review = await helm_review.review_helm_releases(Mock(images=images), plan)
     assert (bool(review.unavailable), bool(review.impacts)) == (is_lost, not is_lost)
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fairlead_controller.disk_reserve import DiskReserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve
 from fairlead_controller.plan.desired.eviction import EvictionThresholds
 from fairlead_controller.process.backup_space import free_backup_space
 from fairlead_testing.controller.memory_store import MemoryStore

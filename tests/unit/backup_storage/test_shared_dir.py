@@ -17,10 +17,10 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.plan.status.controllers import describe_unshared_storage
 from fairlead_controller.process.shared_dir import (
     SharedDir,
+    claim_shared_dir,
     find_shared_dir,
     lock_images,
     open_shared_dir,
-    take_over_shared_dir,
 )
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
 from fairlead_wire.errors import Invalid, Refused, Unreachable
@@ -58,7 +58,7 @@ def test_copied_data_directory_does_not_count_as_shared(tmp_path: Path) -> None:
 
 def test_default_on_sqlite_writes_no_file(tmp_path: Path) -> None:
     shared = open_shared_dir(tmp_path, None, False)
-    take_over_shared_dir(tmp_path, shared.path, FLEET_ID, keep_lease)
+    claim_shared_dir(tmp_path, shared.path, FLEET_ID, keep_lease)
     assert (shared.path, shared.id, list(tmp_path.iterdir())) == (tmp_path, "", [])
 
 
@@ -80,10 +80,10 @@ def test_unusable_directory_is_refused_and_not_remembered(tmp_path: Path) -> Non
 
 
 def test_directory_of_another_fleet_is_refused(tmp_path: Path) -> None:
-    take_over_shared_dir(tmp_path / "a", tmp_path, FLEET_ID, keep_lease)
-    take_over_shared_dir(tmp_path / "b", tmp_path, FLEET_ID, keep_lease)
+    claim_shared_dir(tmp_path / "a", tmp_path, FLEET_ID, keep_lease)
+    claim_shared_dir(tmp_path / "b", tmp_path, FLEET_ID, keep_lease)
     with pytest.raises(Refused, match=FLEET_ID):
-        take_over_shared_dir(tmp_path / "c", tmp_path, "ba9876543210", keep_lease)
+        claim_shared_dir(tmp_path / "c", tmp_path, "ba9876543210", keep_lease)
 
 
 @pytest.mark.parametrize("is_other_disk", [False, True])
@@ -96,14 +96,14 @@ def test_leader_moves_its_files_and_keeps_existing_ones(
     if is_other_disk:
         monkeypatch.setattr(Path, "hardlink_to", fail_to_link)
     data, shared = tmp_path / "data", tmp_path / "shared"
-    take_over_shared_dir(data, shared, FLEET_ID, keep_lease)
+    claim_shared_dir(data, shared, FLEET_ID, keep_lease)
     first, second = (f"registry/docker/registry/v2/repositories/a.io/b/_manifests/tags/{n}/current/link" for n in "12")
     for path in (data / first, data / second, data / "snapshots/lab-20260101-120000.db.enc", shared / second):
         write_private(path, f"FAIRLEAD {path}".encode())
     expected = {**read_files(data), **read_files(shared)}
     with pytest.raises(Unreachable):
-        take_over_shared_dir(data, shared, FLEET_ID, lose_lease)
-    take_over_shared_dir(data, shared, FLEET_ID, keep_lease)
+        claim_shared_dir(data, shared, FLEET_ID, lose_lease)
+    claim_shared_dir(data, shared, FLEET_ID, keep_lease)
     assert read_files(shared) == expected
     assert list(data.iterdir()) == []
 
@@ -111,7 +111,7 @@ def test_leader_moves_its_files_and_keeps_existing_ones(
 def test_link_to_the_shared_directory_is_left_alone(tmp_path: Path) -> None:
     write_private(tmp_path / "shared/registry/blob", b"content")
     (tmp_path / "registry").symlink_to(tmp_path / "shared/registry")
-    take_over_shared_dir(tmp_path, tmp_path / "shared", FLEET_ID, keep_lease)
+    claim_shared_dir(tmp_path, tmp_path / "shared", FLEET_ID, keep_lease)
     assert (tmp_path / "shared/registry/blob").read_bytes() == b"content"
 
 

@@ -10,9 +10,9 @@ import pytest
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.bundle import create
+from fairlead_cli.bundle.kubernetes_release import ADDONS
 from fairlead_cli.bundle.reader import Bundle, open_bundle
-from fairlead_cli.bundle.release import ADDONS
-from fairlead_cli.commands.lab import resolve_release
+from fairlead_cli.commands.lab import resolve_kubernetes_release
 from fairlead_cli.images import archive
 from fairlead_cli.lab.images import cached_bundle, image_source
 from fairlead_cli.lab.images.from_bundle import BundleImageSource
@@ -167,11 +167,15 @@ def test_bundle_of_other_release_provides_no_kubernetes_images(
 
 def test_lab_uses_release_of_its_bundle(bundle: Bundle, cache: BuildCache) -> None:
     source = BundleImageSource(bundle, cache)
-    assert resolve_release("", source) == resolve_release(source.release, source) == bundle.document.release
+    assert (
+        resolve_kubernetes_release("", source)
+        == resolve_kubernetes_release(source.release, source)
+        == bundle.document.release
+    )
     with pytest.raises(Invalid, match=r"v0\.0\.1.*v1\.37\.3"):
-        resolve_release("v1.37.3", source)
+        resolve_kubernetes_release("v1.37.3", source)
     with pytest.raises(Invalid, match=r"v1\.30\.0") as caught:
-        resolve_release("v1.30.0", None)
+        resolve_kubernetes_release("v1.30.0", None)
     assert "v1.37.2, v1.37.3" in caught.value.next_step
 
 

@@ -14,7 +14,7 @@ from fairlead_cli import main
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.provenance import Provenance, Source
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.bundle import release, selection
+from fairlead_cli.bundle import kubernetes_release, selection
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.images import archive
 from fairlead_cli.shipped_files import ROOT
@@ -66,7 +66,7 @@ class FakeBuilders:
 def builders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeBuilders:
     fake = FakeBuilders(tmp_path / "cache")
     monkeypatch.setattr("fairlead_cli.commands.bundle.ImageBuilder", fake)
-    monkeypatch.setattr(release, "STANDARD_IMAGES", ("agent", "etcd"))
+    monkeypatch.setattr(kubernetes_release, "STANDARD_IMAGES", ("agent", "etcd"))
     return fake
 
 

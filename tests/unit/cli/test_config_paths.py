@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead.client import contexts
-from fairlead_controller.config import get_default_context_path
+from fairlead_controller.wiring.config import get_default_context_path
 
 OLD = contexts.Context("old", "192.0.2.10:7071", "fleet", "ca", "certificate", "key")
 NEW = replace(OLD, name="new")

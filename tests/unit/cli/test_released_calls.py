@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_testing.cli_inventory import Inventory, collect_inventory, find_breaking_changes, parse_inventory
-from fairlead_testing.released import Release, each_release
+from fairlead_testing.released import FairleadRelease, each_release
 
 
 @pytest.fixture(scope="module")
@@ -16,7 +16,7 @@ def current() -> Inventory:
 
 
 @each_release
-def test_released_commands_and_flags_are_accepted(release: Release, current: Inventory) -> None:
+def test_released_commands_and_flags_are_accepted(release: FairleadRelease, current: Inventory) -> None:
     assert find_breaking_changes(parse_inventory(release.read_text("calls.yaml")), current) == []
 
 

@@ -7,11 +7,11 @@ import pytest
 import fairlead
 from fairlead.client.services import NodeService
 from fairlead_testing.client_inventory import collect_inventory, find_breaking_changes
-from fairlead_testing.released import Release, each_release_with
+from fairlead_testing.released import FairleadRelease, each_release_with
 
 
 @each_release_with("client.yaml")
-def test_released_names_and_signatures_are_kept(release: Release) -> None:
+def test_released_names_and_signatures_are_kept(release: FairleadRelease) -> None:
     assert find_breaking_changes(release.read_yaml("client.yaml"), collect_inventory()) == []
 
 

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.main import main
-from fairlead_testing.released import Release, each_release
+from fairlead_testing.released import FairleadRelease, each_release
 
 pytestmark = each_release
 
 
 def test_context_is_readable(
-    release: Release, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    release: FairleadRelease, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path))
     (tmp_path / "contexts").mkdir()
@@ -27,7 +27,7 @@ def test_context_is_readable(
     assert (context["name"], context["endpoint"], context["role"]) == ("released", "172.30.2.1:7071", "admin")
 
 
-def test_bundle_is_valid(release: Release, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bundle_is_valid(release: FairleadRelease, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "bundle.tar"
     path.write_bytes(gzip.decompress(base64.b64decode(release.read_text("bundle.tar.gz.base64"))))
     assert main(["bundle", "verify", str(path)]) == 0
@@ -39,7 +39,9 @@ def test_bundle_is_valid(release: Release, tmp_path: Path, capsys: pytest.Captur
     ]
 
 
-def test_bundle_has_an_sbom_and_loads(release: Release, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bundle_has_an_sbom_and_loads(
+    release: FairleadRelease, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     path = tmp_path / "bundle.tar"
     path.write_bytes(gzip.decompress(base64.b64decode(release.read_text("bundle.tar.gz.base64"))))
     assert main(["bundle", "show", str(path), "-o", "json"]) == 0

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_controller.disk_reserve import DiskReserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve
 from fairlead_controller.image_recovery.batches import MAX_BATCH_BYTES, split_into_batches
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.lost_images import select_lost

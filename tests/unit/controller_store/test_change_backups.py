@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from fairlead_controller.model.fleet import FleetRecord
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.store.key_sources import KeyKind, KeySource, ensure_key_file
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite import backup
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.planner.world import build_node
 
 FLEET = FleetRecord("f", 1, "a:1", "a:2", 0.0)

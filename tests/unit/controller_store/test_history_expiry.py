@@ -28,7 +28,7 @@ from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.planner.world import build_node, build_spec
-from fairlead_testing.released import RELEASES, Release, read_records
+from fairlead_testing.released import RELEASES, FairleadRelease, read_records
 from fairlead_wire.errors import Missing
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.reasons import Reason
@@ -222,7 +222,7 @@ async def test_history_expires_while_backups_fail() -> None:
 
 # Since 0.4.0, history already expires before the upgrade.
 @pytest.mark.parametrize("release", [release for release in RELEASES if release.version < (0, 4, 0)], ids=str)
-async def test_released_history_stays_for_ninety_days_after_the_upgrade(release: Release) -> None:
+async def test_released_history_stays_for_ninety_days_after_the_upgrade(release: FairleadRelease) -> None:
     def read_history(r: Repositories) -> tuple[object, ...]:
         stored = [r.clusters.get_revision("released", item.number) for item in r.clusters.list_revisions("released")]
         return read_records(r) | {"waiting": ()}, stored, r.events.list_page(limit=1000), r.audit.list_page()

@@ -19,7 +19,7 @@ from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.store.transfer.importing import import_database
-from fairlead_testing.released import Release, each_release, read_records
+from fairlead_testing.released import FairleadRelease, each_release, read_records
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.security.audit_chain import hash_line
 
@@ -40,7 +40,7 @@ def read_columns(data: Path) -> Columns:
         }
 
 
-async def test_migration_keeps_every_value(release: Release, tmp_path: Path) -> None:
+async def test_migration_keeps_every_value(release: FairleadRelease, tmp_path: Path) -> None:
     key = release.write_database(tmp_path)
     before = read_columns(tmp_path)
     await SqliteStore.open_exclusive(tmp_path, key).close()
@@ -83,7 +83,7 @@ def count_records(repositories: Repositories) -> Mapping[str, int]:
     }
 
 
-async def test_every_row_is_read(release: Release, tmp_path: Path) -> None:
+async def test_every_row_is_read(release: FairleadRelease, tmp_path: Path) -> None:
     store = release.open_store()
     release.write_database(tmp_path)
     rows = Counter({table: len(values) for (table, _), values in read_columns(tmp_path).items()})
@@ -92,14 +92,14 @@ async def test_every_row_is_read(release: Release, tmp_path: Path) -> None:
     await store.close()
 
 
-async def test_single_use_tokens_keep_their_state(release: Release) -> None:
+async def test_single_use_tokens_keep_their_state(release: FairleadRelease) -> None:
     store = release.open_store()
     tokens = store.now(lambda repositories: repositories.tokens.all())
     assert {(bool(token.used_at), token.joined) for token in tokens if token.count == 1} == {(True, 1), (False, 0)}
     await store.close()
 
 
-async def test_every_fact_of_a_node_is_read(release: Release, tmp_path: Path) -> None:
+async def test_every_fact_of_a_node_is_read(release: FairleadRelease, tmp_path: Path) -> None:
     store = release.open_store()
     release.write_database(tmp_path)
     stored = read_columns(tmp_path)[("node", "facts_json")]
@@ -109,7 +109,7 @@ async def test_every_fact_of_a_node_is_read(release: Release, tmp_path: Path) ->
     await store.close()
 
 
-async def test_secrets_decrypt_and_task_hashes_are_unchanged(release: Release) -> None:
+async def test_secrets_decrypt_and_task_hashes_are_unchanged(release: FairleadRelease) -> None:
     store = release.open_store()
 
     def check(repositories: Repositories) -> None:
@@ -140,7 +140,7 @@ async def test_secrets_decrypt_and_task_hashes_are_unchanged(release: Release) -
     await store.close()
 
 
-def test_backup_can_be_restored(release: Release, tmp_path: Path) -> None:
+def test_backup_can_be_restored(release: FairleadRelease, tmp_path: Path) -> None:
     key = release.write_database(tmp_path)
     data = tmp_path / "new"
     arguments = ["--data", str(data), "--from", str(tmp_path / DATABASE_FILE), "--key-file", key.path]
@@ -150,7 +150,7 @@ def test_backup_can_be_restored(release: Release, tmp_path: Path) -> None:
         assert after[column] == before[column] != []
 
 
-async def test_revision_names_the_user_who_applied_it(release: Release) -> None:
+async def test_revision_names_the_user_who_applied_it(release: FairleadRelease) -> None:
     store = release.open_store()
     [event, *_] = (
         entry
@@ -165,7 +165,7 @@ async def test_revision_names_the_user_who_applied_it(release: Release) -> None:
     await store.close()
 
 
-async def test_audit_log_hashes_are_still_valid(release: Release) -> None:
+async def test_audit_log_hashes_are_still_valid(release: FairleadRelease) -> None:
     store = release.open_store()
     lines, end = store.now(
         lambda repositories: (repositories.audit.list_page(limit=1000), repositories.audit.get_chain_end())
@@ -175,7 +175,7 @@ async def test_audit_log_hashes_are_still_valid(release: Release) -> None:
     await store.close()
 
 
-async def test_revisions_keep_their_image_pins(release: Release) -> None:
+async def test_revisions_keep_their_image_pins(release: FairleadRelease) -> None:
     store, pins = release.open_store(), {"fairlead/api-proxy:3.0": {"linux/amd64": f"sha256:{'a' * 64}"}}
 
     def check(repositories: Repositories) -> None:
@@ -200,7 +200,9 @@ def read_everything(repositories: Repositories) -> tuple[object, ...]:
 
 
 @pytest.mark.external
-async def test_every_record_reads_the_same_from_postgres(release: Release, tmp_path: Path, url_file: Path) -> None:
+async def test_every_record_reads_the_same_from_postgres(
+    release: FairleadRelease, tmp_path: Path, url_file: Path
+) -> None:
     key, location = release.write_database(tmp_path), DatabaseLocation(tmp_path, url_file)
     store: Store = SqliteStore.open_exclusive(tmp_path, key)
     expected = await store.read(read_everything)

@@ -12,14 +12,16 @@ import pytest
 
 from fairlead_controller.model.event import Event
 from fairlead_controller.store.opening import DatabaseLocation, open_exclusive
-from fairlead_testing.released import Release, each_release_with, read_records
+from fairlead_testing.released import FairleadRelease, each_release_with, read_records
 from fairlead_wire.security.audit_chain import ChainVerifier
 
 DUMP = "controller/postgres.sql.xz.base64"
 pytestmark = [pytest.mark.external, each_release_with(DUMP)]
 
 
-async def test_database_has_the_same_records_as_on_sqlite(release: Release, tmp_path: Path, url_file: Path) -> None:
+async def test_database_has_the_same_records_as_on_sqlite(
+    release: FairleadRelease, tmp_path: Path, url_file: Path
+) -> None:
     load_dump(release, url_file)
     key, sqlite = release.write_key(tmp_path), release.open_store()
     async with AsyncExitStack() as stack:
@@ -38,6 +40,6 @@ async def test_database_has_the_same_records_as_on_sqlite(release: Release, tmp_
         assert event.id > newest > 0
 
 
-def load_dump(release: Release, url_file: Path) -> None:
+def load_dump(release: FairleadRelease, url_file: Path) -> None:
     with psycopg.connect(url_file.read_text().strip()) as connection:
         connection.execute(lzma.decompress(base64.b64decode(release.read_text(DUMP))))

@@ -10,10 +10,10 @@ import pytest
 from cryptography import x509
 
 from fairlead_controller.app import main
-from fairlead_controller.config import create_system_clock
 from fairlead_controller.process import setup
 from fairlead_controller.store.key_sources import ensure_key_file
 from fairlead_controller.store.sqlite_store import SqliteStore
+from fairlead_controller.wiring.config import create_system_clock
 from fairlead_wire.security.identity import Principal, Role, load_key, parse_principal
 
 

@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.daily import (
     HOUR_SECONDS,
     run_maintenance,
@@ -13,6 +12,7 @@ from fairlead_controller.process.daily import (
 )
 from fairlead_controller.process.logs import redact_secrets
 from fairlead_controller.store.errors import StorageFault
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.lab_cluster import build_lab_spec
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random
 from fairlead_testing.planner.snapshot_records import build_snapshot_record

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from fairlead_controller import offload
+from fairlead_controller.concurrency import offload
 from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.store.port import Repositories, Store
 

@@ -30,7 +30,7 @@ INTERRUPTED_IMPORTS = [
     ("fairlead", "typer"),
     ("fairlead", "fairlead_cli.render.errors"),
     ("fairlead-controller", "asyncio"),
-    ("fairlead-controller", "fairlead_controller.config"),
+    ("fairlead-controller", "fairlead_controller.wiring.config"),
     ("fairlead-agent", "docker"),
     ("fairlead-agent", "grpc"),
 ]

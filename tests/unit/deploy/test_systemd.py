@@ -12,9 +12,9 @@ from fairlead_agent.runtime.container_spec import CLUSTER_LABEL, COMPONENT_LABEL
 from fairlead_agent.runtime.port import PROTECTED_LABELS
 from fairlead_controller.api.actions.join_command import build_join_command
 from fairlead_controller.api.dependencies import get_agent_image
-from fairlead_controller.config import DEFAULT_DATA_DIR
 from fairlead_controller.store.location import URL_PATH_FILE
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
+from fairlead_controller.wiring.config import DEFAULT_DATA_DIR
 
 ROOT = Path(__file__).parents[3]
 UNITS = ROOT / "deploy" / "systemd"

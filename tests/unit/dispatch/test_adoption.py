@@ -9,7 +9,6 @@ import pytest
 from fairlead_controller.dispatch.handshake import AgentHello, NewestAssignment, choose_baseline
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Claim, EtcdBootstrap, Node, NodeRecovery, NodeRole
-from fairlead_controller.ports import AheadAgent
 from fairlead_controller.reconcile.adoption import (
     adopt_assignment,
     confirm_restore,
@@ -17,6 +16,7 @@ from fairlead_controller.reconcile.adoption import (
     overlay_reported_assignments,
 )
 from fairlead_controller.store.port import AssignmentVersion, Repositories
+from fairlead_controller.wiring.ports import AheadAgent
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.planner.world import FILES, build_spec

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.store.errors import StorageFault
 from fairlead_testing.virtual_time import run_virtual

@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
+from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch import observations as observations_module
 from fairlead_controller.dispatch.observations import ObservationCache
-from fairlead_controller.events import CauseTracker
-from fairlead_controller.feed import ChangeFeed
+from fairlead_controller.fleet_state.events import CauseTracker
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.plan.rollout.schedule import StateChanges
-from fairlead_controller.ports import Clock
 from fairlead_controller.reconcile.retries import discard_observations, find_dropped_removals
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.lab_cluster import accept_revision, build_lab_spec
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random
 from fairlead_wire.protocol.assignment import Assignment, Observation, Removal, RemovalKind, Subject

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.events import describe_move, make_observation_event
+from fairlead_controller.fleet_state.events import describe_move, make_observation_event
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState, Step

@@ -8,9 +8,9 @@ from typing import cast
 
 import pytest
 
-from fairlead_controller import offload
-from fairlead_controller.loop_lag import WINDOW_SECONDS, LoopLagMonitor
-from fairlead_controller.offload import MIN_OFFLOADED_NODES, run_sized
+from fairlead_controller.concurrency import offload
+from fairlead_controller.concurrency.loop_lag import WINDOW_SECONDS, LoopLagMonitor
+from fairlead_controller.concurrency.offload import MIN_OFFLOADED_NODES, run_sized
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.process.capacity import MAX_BLOCKS_PER_NODE, FullCollector
 from fairlead_controller.reconcile.rate_limit import (

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from fairlead.agent.v1 import images_pb2, session_pb2
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.cluster_state import NodeImages
 from fairlead_controller.reconcile.prefetch import MAX_CONCURRENT_NODES, RETRY_DELAYS_SECONDS, ImagePrefetcher
 from fairlead_testing.planner.world import build_cluster

@@ -11,11 +11,11 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.pki.cluster import read_cluster_pki
-from fairlead_controller.ports import Clock
 from fairlead_controller.reconcile.operations import CONNECTIVITY_TIMEOUT_SECONDS
 from fairlead_controller.reconcile.round import plan_round
 from fairlead_controller.reconcile.round_storage import OutdatedError, RoundResult, write_round
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.controller.lab_cluster import accept_deletion, accept_revision, build_lab_spec
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random

@@ -8,7 +8,7 @@ from typing import cast
 
 import pytest
 
-from fairlead_controller.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.dispatch.batches import MAX_BATCH_SIZE, Batcher
 from fairlead_controller.dispatch.presence import PresenceTracker
 from fairlead_controller.reconcile.rate_limit import LARGE_FLEET_SIZE, RoundRateLimiter

@@ -11,8 +11,8 @@ import pytest
 
 from fairlead_cli.builder.go import pins as go_pins
 from fairlead_cli.builder.go import toolchain
+from fairlead_cli.builder.kubernetes_releases import KUBERNETES, strip_release_suffix
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.builder.releases import KUBERNETES, strip_release_suffix
 from fairlead_cli.shipped_files import ROOT
 
 CATALOG = load_recipes(ROOT)

@@ -8,7 +8,7 @@ from fairlead_cli.builder.go.pins import read_requirements
 from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
-from fairlead_cli.bundle.release import list_release_recipes
+from fairlead_cli.bundle.kubernetes_release import list_kubernetes_release_recipes
 from fairlead_cli.shipped_files import ROOT
 from fairlead_wire.images.references import normalize_reference
 
@@ -36,7 +36,7 @@ def test_source_build_uses_nothing_from_upstream() -> None:
 
 @pytest.mark.parametrize("release", RECIPES.releases)
 def test_upstream_build_compiles_only_what_upstream_does_not_release(release: str) -> None:
-    planned = plan_builds(UPSTREAM, list_release_recipes(release, RECIPES, for_lab=True), set().__contains__)
+    planned = plan_builds(UPSTREAM, list_kubernetes_release_recipes(release, RECIPES, for_lab=True), set().__contains__)
     compiled = {binary.name for binary in list_needed_binaries(UPSTREAM, planned) if not UPSTREAM.find_download(binary)}
     assert compiled == {"acme-issuer", "cri-dockerd", "image-service", "network-policies", "registry", "restic"}
     [kubelet] = UPSTREAM.list_downloads(RECIPES.resolve_for_release("kubelet", release))

@@ -17,7 +17,7 @@ from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, is
 from fairlead_cli.builder.upstream.routes import list_repositories
 from fairlead_cli.builder.upstream.unverified import list_unverified
 from fairlead_cli.builder.variant import BuildVariant, detect_architecture
-from fairlead_cli.bundle.release import STANDARD_IMAGES
+from fairlead_cli.bundle.kubernetes_release import STANDARD_IMAGES
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError

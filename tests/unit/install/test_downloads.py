@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from fairlead_cli.builder.upstream.locations import MIRROR_VARIABLES
-from fairlead_cli.bundle.release import list_release_recipes
+from fairlead_cli.bundle.kubernetes_release import list_kubernetes_release_recipes
 from fairlead_cli.install import download_probes
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.checks import SKIPPABLE
@@ -135,7 +135,7 @@ def find_problem(host, names=NAMES):
 def list_hosts(source="upstream", names=None, **settings):
     images = choose_images(build_server(), None, "", source)
     variant = images.load_variant()
-    recipes = list_release_recipes(images.release, variant.recipes, only=names or images.names)
+    recipes = list_kubernetes_release_recipes(images.release, variant.recipes, only=names or images.names)
     probes = list_probes(variant, recipes, DownloadSettings(**settings))
     return {urlsplit(request.url).netloc for probe in probes for request in probe.requests}
 

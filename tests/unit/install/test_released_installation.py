@@ -17,7 +17,7 @@ from fairlead_cli import contexts, credential_cache, credential_fallback, creden
 from fairlead_cli.client import NoController
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess, list_fleet_contexts
-from fairlead_cli.install.spec import read_name_and_release
+from fairlead_cli.install.spec import read_name_and_kubernetes_release
 from fairlead_cli.main import main
 from fairlead_controller.plan.validation.component_options import get_no_schemas
 from fairlead_controller.spec import source as sources
@@ -43,7 +43,7 @@ def server(release, tmp_path):
 
 def test_generated_spec_is_valid(home):
     spec = sources.read_source(read_source(home / "cluster.yaml"), get_no_schemas).spec
-    assert read_name_and_release(home / "cluster.yaml", "", "") == ("main", spec.spec.kubernetes)
+    assert read_name_and_kubernetes_release(home / "cluster.yaml", "", "") == ("main", spec.spec.kubernetes)
     assert spec.spec.runtime == "containerd"
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_cli.install.spec import read_name_and_release, render_spec
+from fairlead_cli.install.spec import read_name_and_kubernetes_release, render_spec
 from fairlead_cli.install.spec_text import read_setting
 from fairlead_controller.model.addons import has_ingress_host_ports
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
@@ -80,9 +80,13 @@ def test_acme_is_set_for_the_ingress(email):
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])
 def test_existing_spec_may_come_from_windows(tmp_path, encoding):
     path = tmp_path / "cluster.yaml"
-    assert read_name_and_release(path, "new", "") == ("new", "")
+    assert read_name_and_kubernetes_release(path, "new", "") == ("new", "")
     path.write_text(SPEC, encoding, newline="\r\n")
-    assert read_name_and_release(path, "", "") == read_name_and_release(path, "prod", "v1.37.2") == ("prod", "v1.37.2")
+    assert (
+        read_name_and_kubernetes_release(path, "", "")
+        == read_name_and_kubernetes_release(path, "prod", "v1.37.2")
+        == ("prod", "v1.37.2")
+    )
 
 
 @pytest.mark.parametrize(
@@ -100,4 +104,4 @@ def test_invalid_or_conflicting_input_is_rejected(tmp_path, text, name, release)
     if text is not None:
         path.write_text(text, "utf-8")
     with pytest.raises(Invalid):
-        read_name_and_release(path, name, release)
+        read_name_and_kubernetes_release(path, name, release)

@@ -31,7 +31,7 @@ from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.pki.signing import CertificateProfile, IssueStamp
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.placement.etcd_members import plan_membership
-from fairlead_controller.ports import Clock
+from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random
 from fairlead_testing.planner.world import build_cluster, build_fleet, build_node
 from fairlead_wire.errors import Invalid, Missing

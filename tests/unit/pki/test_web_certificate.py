@@ -7,10 +7,10 @@ from contextlib import nullcontext, suppress
 
 import pytest
 
-from fairlead_controller.config import WebConfig, create_system_clock
 from fairlead_controller.pki.fleet_ca import generate_web_ca, issue_web_certificate
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.web.certificate import WebCertificate
+from fairlead_controller.wiring.config import WebConfig, create_system_clock
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 

@@ -8,11 +8,11 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.plan.desired.releases import read_chart, read_releases
+from fairlead_controller.plan.desired.helm_releases import read_chart, read_helm_releases
 from fairlead_controller.plan.observations import ObservedStatus
-from fairlead_controller.plan.rollout import release_changes
+from fairlead_controller.plan.rollout import helm_changes
 from fairlead_controller.plan.rollout.custom_cni import awaits_cni
-from fairlead_controller.plan.rollout.release_changes import ReleaseInputs, add_releases, drop_finished_removals
+from fairlead_controller.plan.rollout.helm_changes import HelmReleaseInputs, add_helm_releases, drop_finished_removals
 from fairlead_controller.plan.validation.component_options import get_no_schemas
 from fairlead_controller.spec import charts
 from fairlead_controller.spec.source import read_source
@@ -53,13 +53,13 @@ def get_chart(archive=None, values=()):
 
 def revise(previous, *names, status=HEALTHY, **options):
     source = read(*names, **options)
-    inputs = ReleaseInputs(dict.fromkeys(read_releases(previous), status))
+    inputs = HelmReleaseInputs(dict.fromkeys(read_helm_releases(previous), status))
     candidate = Cluster("lab", previous.revision + 1 if previous else 1, source.spec, source.files)
-    return drop_finished_removals(add_releases(candidate, previous, inputs), previous, inputs)
+    return drop_finished_removals(add_helm_releases(candidate, previous, inputs), previous, inputs)
 
 
 def list_changed(candidate, previous):
-    return [release.name for release in release_changes.list_changed_releases(candidate, previous)]
+    return [release.name for release in helm_changes.list_changed_helm_releases(candidate, previous)]
 
 
 @pytest.mark.parametrize(
@@ -104,8 +104,8 @@ def test_entry_without_its_upload_is_refused():
 def test_client_cannot_supply_the_file_of_a_release():
     files = {"chart:default/a": build_upload(), "release:default/b": '{"namespace": "default", "name": "b"}'}
     source = read_source(build_source(f"{SPEC}  charts: [{{name: a, chart: ./app}}]\n", **files), get_no_schemas)
-    cluster = add_releases(Cluster("lab", 1, source.spec, source.files), None, ReleaseInputs({}))
-    assert list(read_releases(cluster)) == ["default/a"]
+    cluster = add_helm_releases(Cluster("lab", 1, source.spec, source.files), None, HelmReleaseInputs({}))
+    assert list(read_helm_releases(cluster)) == ["default/a"]
 
 
 def test_release_in_the_namespace_of_a_tenant_is_refused():
@@ -136,18 +136,20 @@ def test_only_another_digest_or_a_failure_runs_helm_again():
 
 
 def test_removals_come_first_in_reverse_order_and_expire_only_once_they_are_reported(monkeypatch):
-    monkeypatch.setattr(release_changes, "MAX_FINISHED_REMOVALS", 1)
+    monkeypatch.setattr(helm_changes, "MAX_FINISHED_REMOVALS", 1)
     first = revise(None, "a", "b")
     second = revise(first, "c")
     assert list_changed(second, first) == ["b", "a", "c"]
-    assert read_releases(revise(second, "c", status=ObservedStatus(TaskState.PENDING))) == read_releases(second)
-    assert list(read_releases(revise(second, "c"))) == ["default/b", "default/c"]
+    assert read_helm_releases(revise(second, "c", status=ObservedStatus(TaskState.PENDING))) == read_helm_releases(
+        second
+    )
+    assert list(read_helm_releases(revise(second, "c"))) == ["default/b", "default/c"]
 
 
 def test_return_to_earlier_values_is_a_new_change():
     first = revise(None, "a")
     third = revise(revise(first, "a", upload=build_upload(values=["a: 1"])), "a")
-    old, new = read_releases(first)["default/a"], read_releases(third)["default/a"]
+    old, new = read_helm_releases(first)["default/a"], read_helm_releases(third)["default/a"]
     assert new.digest == old.digest
     assert old.change_id in new.earlier_ids
     assert new.change_id not in new.earlier_ids
@@ -159,7 +161,8 @@ def test_operation_waits_for_the_cni_only_if_a_chart_installs_it(template, has_c
     cluster = build_cluster(network={"plugin": "none"}, charts=[{"name": "a", "chart": "./app"}])
     node = build_node(1, capabilities=tuple(Capability))
     world = World(
-        (node,), add_releases(replace(cluster, files={**cluster.files, **source.files}), None, ReleaseInputs({}))
+        (node,),
+        add_helm_releases(replace(cluster, files={**cluster.files, **source.files}), None, HelmReleaseInputs({})),
     )
     world.run()
     world.record_observation(node.id, observe_condition(MISSING_CNI, "missing"))
@@ -175,7 +178,7 @@ def test_failed_release_names_a_blocking_node_condition_unless_its_pod_has_run(m
     node = build_node(1, capabilities=tuple(Capability))
     cluster = build_cluster(charts=[{"name": "a", "chart": "./app"}])
     cluster = replace(cluster, files={**cluster.files, **read("a").files})
-    world = World((node,), add_releases(cluster, None, ReleaseInputs({})))
+    world = World((node,), add_helm_releases(cluster, None, HelmReleaseInputs({})))
     world.run()
     [release] = (item for item in world.observed[node.id].values() if item.name.endswith("default/a"))
     world.record_observation(node.id, replace(release, state=TaskState.FAILED, message=message))

@@ -9,8 +9,8 @@ from fairlead_controller.plan.desired.assignments import build_desired_assignmen
 from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.desired.spec_images import list_revision_image_names
 from fairlead_controller.plan.placement.etcd_members import plan_membership
+from fairlead_controller.plan.rollout.helm_changes import HelmReleaseInputs, add_helm_releases
 from fairlead_controller.plan.rollout.prefetch import list_images_to_prefetch
-from fairlead_controller.plan.rollout.release_changes import ReleaseInputs, add_releases
 from fairlead_controller.plan.status.image_builds import NEW_IMAGES, list_image_warnings
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 from fairlead_testing.planner.world import World, build_cluster, build_node
@@ -20,7 +20,7 @@ from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, Chart, enc
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.task_images import list_addon_images
 
-RELEASE = catalog.get_release(catalog.DEFAULT_VERSION)
+RELEASE = catalog.get_kubernetes_release(catalog.DEFAULT_VERSION)
 HELM = RELEASE.get_image(catalog.HELM)
 SPEC = {"controlPlane": {"nodes": ["lab-1"]}, "workers": {}}
 
@@ -45,7 +45,7 @@ def apply_charts(world: World, *names: str) -> None:
     spec = build_cluster(**SPEC, charts=[{"name": name, "chart": f"./{name}"} for name in names]).spec
     files = {f"{CHART_FILE_PREFIX}{entry.key}": encode_fields(Chart(digest="1")) for entry in spec.spec.charts}
     candidate = replace(world.cluster, revision=world.cluster.revision + 1, spec=spec, files=files)
-    world.cluster = add_releases(candidate, world.cluster, ReleaseInputs({}))
+    world.cluster = add_helm_releases(candidate, world.cluster, HelmReleaseInputs({}))
 
 
 def add_chart(world: World) -> None:

@@ -23,7 +23,7 @@ from fairlead_wire.images.platforms import AMD64, ARM64
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.task_images import list_addon_images
 
-RELEASE = catalog.get_release("v1.37.2")
+RELEASE = catalog.get_kubernetes_release("v1.37.2")
 METRICS, KUBELET, API_PROXY = "metrics-server", catalog.KUBELET, catalog.API_PROXY
 SPEC = {"workers": {}, "addons": {"metricsServer": True}}
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, RotationSettings
 from fairlead_controller.model.security.keys import KeyName, KeyRing, KeyVersion
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.pki.key_rings import read_rings, store_ring
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.operations import lifecycle

@@ -35,7 +35,7 @@ def test_options_are_checked_with_the_schemas_of_the_minor_version(version):
 
 def test_moving_to_an_untested_patch_requires_its_images():
     older, patch = build_cluster(kubernetes="v1.36.8"), build_cluster(kubernetes="v1.37.9")
-    pins = {image: {"linux/amd64": "sha256:1"} for image in catalog.get_release("v1.37.9").images.values()}
+    pins = {image: {"linux/amd64": "sha256:1"} for image in catalog.get_kubernetes_release("v1.37.9").images.values()}
     assert any(check_bundle(None, patch))
     assert any(check_bundle(older, patch))
     assert not any(check_bundle(older, replace(patch, image_pins=pins)))

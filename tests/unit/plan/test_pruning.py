@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.api.views import move_details
-from fairlead_controller.events import make_observation_event
+from fairlead_controller.fleet_state.events import make_observation_event
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.impact.data_loss import find_unsafe_deletions, list_data_deletions
 from fairlead_controller.plan.impact.pruning import plan_checks

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fairlead.agent.v1 import session_pb2
-from fairlead_controller.events import make_observation_event
+from fairlead_controller.fleet_state.events import make_observation_event
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState

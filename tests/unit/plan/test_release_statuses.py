@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.plan.status.releases import compute_release_statuses
+from fairlead_controller.plan.status.helm_releases import compute_helm_release_statuses
 from fairlead_testing.planner.world import World, build_cluster, build_node
-from fairlead_wire.kubernetes.helm_releases import RELEASE_FILE_PREFIX, Release, encode_fields
+from fairlead_wire.kubernetes.helm_releases import RELEASE_FILE_PREFIX, HelmRelease, encode_fields
 from fairlead_wire.protocol.facts import Capability
 
 
@@ -14,8 +14,8 @@ from fairlead_wire.protocol.facts import Capability
 def test_old_removal_is_not_awaited_from_agents_without_helm(revision, awaited):
     node = build_node()
     assert Capability.HELM not in node.facts.capabilities
-    removal = Release("shop", "db", "removal", revision=revision)
+    removal = HelmRelease("shop", "db", "removal", revision=revision)
     files = {f"{RELEASE_FILE_PREFIX}{removal.key}": encode_fields(removal)}
     world = World((node,), replace(build_cluster(), revision=2, files=files))
     world.run()
-    assert [*compute_release_statuses(world.snapshot())] == awaited
+    assert [*compute_helm_release_statuses(world.snapshot())] == awaited

@@ -32,7 +32,7 @@ def test_required_images_depend_on_node_role() -> None:
     )
     state = world.snapshot()
     desired = build_desired_assignments(state, plan_membership(state))
-    release = catalog.get_release("v1.37.2")
+    release = catalog.get_kubernetes_release("v1.37.2")
     by_node = {assignment.node: list_required_images(assignment) for assignment in desired.values()}
     assert release.get_image(catalog.PAUSE) in by_node["lab-2"]
     assert set(by_node["lab-2"]) < set(by_node["lab-1"])

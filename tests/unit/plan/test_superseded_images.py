@@ -10,7 +10,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.rollout.superseded_images import (
     MIN_AGE_SECONDS,
     ImageUse,
-    list_release_tags,
+    list_kubernetes_release_tags,
     select_expired,
     select_superseded,
 )
@@ -18,7 +18,8 @@ from fairlead_testing.images.fake_fleet_images import build_fleet_image, get_bui
 from fairlead_wire.images.platforms import AMD64
 
 OLD_MINOR, OLD, CURRENT, NEXT = (
-    list_release_tags(catalog.get_release(version)) for version in ("v1.36.8", "v1.37.2", "v1.37.9", "v1.37.10")
+    list_kubernetes_release_tags(catalog.get_kubernetes_release(version))
+    for version in ("v1.36.8", "v1.37.2", "v1.37.9", "v1.37.10")
 )
 
 

@@ -75,7 +75,7 @@ def test_version_skew_is_judged_by_the_assignments(state, component, minor, is_r
 
 def test_only_options_that_the_old_version_accepted_count_as_removed():
     def lookup(version):
-        is_old, image = version == OLD_VERSION, catalog.get_release(version).get_image(catalog.KUBELET)
+        is_old, image = version == OLD_VERSION, catalog.get_kubernetes_release(version).get_image(catalog.KUBELET)
         flags = {"v": "string", **({"old-flag": "string"} if is_old else {})}
         fields = {"featureGates": {"*": "bool"}, **({"oldField": "bool"} if is_old else {})}
         gates = {"Locked": None if is_old else True, **({"Gone": None} if is_old else {})}

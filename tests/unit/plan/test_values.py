@@ -118,8 +118,8 @@ def test_every_component_has_an_image_a_place_in_each_order_and_a_builder() -> N
 
 
 def test_an_unknown_release_is_refused_with_the_known_ones() -> None:
-    with pytest.raises(catalog.UnknownRelease, match=r"v9\.9\.9.*v1\.37\.2"):
-        catalog.get_release("v9.9.9")
+    with pytest.raises(catalog.UnknownKubernetesRelease, match=r"v9\.9\.9.*v1\.37\.2"):
+        catalog.get_kubernetes_release("v9.9.9")
 
 
 def test_node_object_is_patched_never_created() -> None:

@@ -29,10 +29,10 @@ from fairlead_wire.kubernetes.annotations import (
 )
 from fairlead_wire.kubernetes.helm_releases import (
     RUN_SECRETS_PATH,
-    Release,
+    HelmRelease,
     build_restore_mark,
-    get_release,
-    is_release,
+    get_helm_release,
+    is_helm_release,
 )
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list, get_map
 from fairlead_wire.kubernetes.prune_rules import PRUNE, describe_data, find_keep_mark
@@ -142,7 +142,7 @@ class ObjectPlanner:
         """Yield the current manifests of restored objects, whose old versions may grant access or run old code."""
         for spec in self.desired:
             is_restored = get_object_policy(spec).owner and _identify(spec.path) in self._by_identity
-            if is_restored and not spec.name.startswith(_ONE_TIME_KINDS) and not is_release(spec.name):
+            if is_restored and not spec.name.startswith(_ONE_TIME_KINDS) and not is_helm_release(spec.name):
                 yield spec
 
     @cached_property
@@ -158,8 +158,8 @@ class ObjectPlanner:
         return by_owner
 
     @cached_property
-    def _releases(self) -> list[Release]:
-        return [get_release(spec) for spec in self.desired if is_release(spec.name)]
+    def _releases(self) -> list[HelmRelease]:
+        return [get_helm_release(spec) for spec in self.desired if is_helm_release(spec.name)]
 
     def _select(self, resource: str) -> Iterator[RestoredObject]:
         return (item for item in self.objects if item.resource.name == resource)

@@ -77,7 +77,7 @@ def record_stopped_set(view: View, before: PersistentState, now: Moment) -> View
     halted = stopped | ((before.halted | frozenset(before.stopped)) & relevant)
     view = replace(view, persistent=replace(view.persistent, halted=halted))
     for component in frozenset(before.stopped) - stopped:
-        view = _release(view, component, now)
+        view = _lift_hold(view, component, now)
     return _forget_cluster_state(view) if APISERVER in stopped else view
 
 
@@ -161,7 +161,7 @@ def _list_unstopped(view: View, component: str) -> list[Container]:
     ]
 
 
-def _release(view: View, component: str, now: Moment) -> View:
+def _lift_hold(view: View, component: str, now: Moment) -> View:
     """Give a component that may run again a new start timeout, and forget its earlier health and failures."""
     ids = {container.id for container in view.containers.values() if container.component == component}
     return replace(

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 
-from fairlead_agent.pod_network.attachments import Attachment
+from fairlead_agent.host.pod_attachments import Attachment
 from fairlead_agent.pod_network.repair.state import (
     FLANNEL_TABLES,
     HOST_PORT_TABLE,

@@ -24,16 +24,17 @@ from ipaddress import ip_address, ip_network
 from typing import Protocol
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.firewall.firewall_table import reconcile_forever
+from fairlead_agent.firewall.leak_guard import LeakGuard
+from fairlead_agent.firewall.tunnel_guard import TunnelGuard, list_encrypted_cidrs
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.forwarding import SUBNET_FILE, list_custom_cidrs, parse_pod_cidrs
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.pod_attachments import Attachment, AttachmentReader
 from fairlead_agent.machine.connectivity import REFUSAL_KEY
 from fairlead_agent.machine.restart_requests import Process, find_settled_process
 from fairlead_agent.machine.view import View
 from fairlead_agent.pod_network import link
-from fairlead_agent.pod_network.attachments import Attachment, AttachmentReader
-from fairlead_agent.pod_network.firewall_table import reconcile_forever
-from fairlead_agent.pod_network.leak_guard import LeakGuard
 from fairlead_agent.pod_network.repair.faults import (
     FLANNEL,
     KUBE_PROXY,
@@ -61,7 +62,6 @@ from fairlead_agent.pod_network.repair.state import (
     read_network_state,
 )
 from fairlead_agent.pod_network.repair.wireguard_peer import is_peer_published
-from fairlead_agent.pod_network.tunnel_guard import TunnelGuard, list_encrypted_cidrs
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_wire.protocol import conditions
 from fairlead_wire.protocol.assignment import CONNECTIVITY_CHECK_PORT

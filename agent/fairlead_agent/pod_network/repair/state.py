@@ -15,7 +15,7 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked, run_command
 from fairlead_agent.host.forwarding import BACKENDS
 from fairlead_agent.host.packet_filter import Firewall, parse_saved_tables
-from fairlead_agent.pod_network.attachments import Address
+from fairlead_agent.host.pod_attachments import Address
 from fairlead_wire.protocol.overlays import VXLAN
 
 Cidr = IPv4Network | IPv6Network

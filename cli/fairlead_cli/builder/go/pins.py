@@ -20,8 +20,8 @@ from pathlib import Path
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.go import build, release_pins
 from fairlead_cli.builder.go import toolchain as go_toolchain
+from fairlead_cli.builder.kubernetes_releases import KUBERNETES
 from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
-from fairlead_cli.builder.releases import KUBERNETES
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from fairlead_cli.builder.go.toolchain import GO_DIRECTIVE
-from fairlead_cli.builder.releases import get_minor_version
+from fairlead_cli.builder.kubernetes_releases import get_minor_version
 
 REQUIRE = re.compile(r"^require (?:\((.*?)^\)|([^\n]*))", re.MULTILINE | re.DOTALL)
 PIN = re.compile(r"^\s*(\S+) (v\S+)", re.MULTILINE)

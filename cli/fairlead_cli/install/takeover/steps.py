@@ -40,7 +40,7 @@ _KEY_OPTIONS = {"--key-file", "--passphrase-file"}
 
 
 @dataclass
-class Takeover:
+class TakeoverPlanner:
     """The planner of one run. `options` are for `fairlead-controller take-over`, with this machine's paths."""
 
     images: ImageSupply

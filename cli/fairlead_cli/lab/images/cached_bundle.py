@@ -18,8 +18,8 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.cache import get_default_cache_root
 from fairlead_cli.builder.estimate import IMAGE_MEGABYTES, BuildCost
-from fairlead_cli.builder.releases import strip_release_suffix
-from fairlead_cli.bundle.release import CONTAINERD, HELM, RESTIC
+from fairlead_cli.builder.kubernetes_releases import strip_release_suffix
+from fairlead_cli.bundle.kubernetes_release import CONTAINERD, HELM, RESTIC
 from fairlead_cli.lab.images import image_source
 
 if TYPE_CHECKING:  # most labs use no bundle and start faster without this import

@@ -19,8 +19,8 @@ from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.bundle import docker_archive
 from fairlead_cli.bundle import load as bundle_load
 from fairlead_cli.bundle.document import ImageEntry
+from fairlead_cli.bundle.kubernetes_release import ADDONS, CONTAINERD, RESTIC
 from fairlead_cli.bundle.reader import Bundle, select_images
-from fairlead_cli.bundle.release import ADDONS, CONTAINERD, RESTIC
 from fairlead_cli.bundle.selection import find_local_program
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages

@@ -11,8 +11,8 @@ from fairlead_cli.bringup.processes import CommandResult, StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.builder.estimate import BuildCost
-from fairlead_cli.builder.releases import strip_release_suffix
-from fairlead_cli.bundle.release import ADDONS, CONTAINERD, RESTIC
+from fairlead_cli.builder.kubernetes_releases import strip_release_suffix
+from fairlead_cli.bundle.kubernetes_release import ADDONS, CONTAINERD, RESTIC
 from fairlead_cli.images import archive
 from fairlead_cli.images.progress import BuildProgress
 from fairlead_cli.images.render import format_estimate

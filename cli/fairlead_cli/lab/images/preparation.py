@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fairlead_cli.builder.estimate import BuildCost
-from fairlead_cli.bundle.release import HELM
+from fairlead_cli.bundle.kubernetes_release import HELM
 from fairlead_cli.lab import settings
 from fairlead_cli.lab.images.image_source import AGENT_IMAGES, OPTIONAL_IMAGES, ImageSource, list_host_images
 from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection, select_images

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from fairlead_cli.bundle.release import CONTAINERD
+from fairlead_cli.bundle.kubernetes_release import CONTAINERD
 from fairlead_cli.lab.images.image_source import COMPONENTS, OPTIONAL_IMAGES
 from fairlead_cli.lab.names import AddonSet, PodRuntime
 

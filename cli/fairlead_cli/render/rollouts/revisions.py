@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from fairlead.api.v1 import clusters_pb2, rollbacks_pb2
 from fairlead_cli.render.console import colorize
+from fairlead_cli.render.helm_plans import list_uninstalled_helm_releases
 from fairlead_cli.render.plans import format_plan_changes
-from fairlead_cli.render.release_plans import list_uninstalled_releases
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_local_time, get_short_name
 
@@ -69,7 +69,7 @@ def list_data_losses(plan: clusters_pb2.PlanClusterResponse) -> list[str]:
     return [
         *(f"{deletion.name} {deletion.description}" for deletion in plan.data_deletions),
         *(impact.message for impact in plan.impacts if impact.kind in (*_LOSS_IMPACTS, "unknown")),
-        *list_uninstalled_releases(plan.releases),
+        *list_uninstalled_helm_releases(plan.releases),
         *(f"{move.node} leaves the cluster." for move in plan.moves if move.action == clusters_pb2.MOVE_ACTION_RELEASE),
     ]
 

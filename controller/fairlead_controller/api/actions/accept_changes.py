@@ -6,7 +6,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from fairlead_controller.activities import read_activities
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import CallContext, current_call
 from fairlead_controller.api.actions.cluster_lookup import read_cluster, require_active_cluster
@@ -14,18 +13,19 @@ from fairlead_controller.api.actions.encryption_changes import apply_encryption_
 from fairlead_controller.api.actions.planning import Plan, check_plan_effects
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
+from fairlead_controller.fleet_state.activities import read_activities
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.pki.cluster import ensure_cluster_pki
 from fairlead_controller.pki.key_rings import generate_version
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.conflicts import Request, check_deletion_allowed
 from fairlead_controller.plan.operations.kinds import KINDS
 from fairlead_controller.plan.status.connectivity_results import find_failed_checks
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 

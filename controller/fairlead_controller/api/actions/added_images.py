@@ -10,9 +10,9 @@ from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.api.actions.missing_images import FIND_TIMEOUT_SECONDS, MAX_CONCURRENT_NODES
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.preflight import Finding, Severity
-from fairlead_controller.offload import run_planner
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.spec_images import list_revision_image_names
 from fairlead_controller.plan.formatting import join_names

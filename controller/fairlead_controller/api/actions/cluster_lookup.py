@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.operations.conflicts import Request

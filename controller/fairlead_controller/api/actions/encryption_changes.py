@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.rolling_operation import RotationSettings
 from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyRing, KeyVersion
 from fairlead_controller.model.security.settings import get_apiserver_flags, resolve_security
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.pki.key_rings import generate_version, read_rings, store_ring
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.conflicts import build_rolling_error
 from fairlead_controller.plan.operations.rotation import check_nodes_reachable, start_rotation
-from fairlead_controller.ports import Clock
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Refused
 from fairlead_wire.kubernetes.encryption import CONFIG_FLAG
 from fairlead_wire.reasons import Reason

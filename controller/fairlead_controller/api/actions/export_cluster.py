@@ -18,7 +18,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.security.keys import KeyName, KeyRing
 from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.plan.desired.addons.manifests import list_manifest_files
-from fairlead_controller.plan.desired.releases import read_chart
+from fairlead_controller.plan.desired.helm_releases import read_chart
 from fairlead_controller.spec.inherited_protections import find_inherited_protections
 from fairlead_controller.spec.line_numbers import load_yaml_with_lines
 from fairlead_controller.store.port import Repositories

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from fairlead_controller.activities import check_effects, read_activities
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.mutations import record_event
+from fairlead_controller.fleet_state.activities import check_effects, read_activities
 from fairlead_controller.model.fleet import FLEET
 from fairlead_controller.model.security.fleet_ca import FleetCaPhase, FleetCaRotation
 from fairlead_controller.pki.fleet_ca import generate_fleet_ca

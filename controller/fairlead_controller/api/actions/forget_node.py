@@ -12,9 +12,9 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
 from fairlead_controller.api.actions.drain_node import require_node
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node, NodeRecovery, NodeRole
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.restore.restore_members import warn_of_rollback
 from fairlead_controller.plan.operations.restore.tables import WAIT_FOR_SERVER

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fairlead_controller.model.fleet_image import PlatformImages
-from fairlead_controller.ports import FleetImages
+from fairlead_controller.wiring.ports import FleetImages
 from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES, SUPPORTED_PLATFORMS, get_architecture
 from fairlead_wire.images.references import get_repository, normalize_reference
 from fairlead_wire.util.hosts import join_address, split_address

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
@@ -18,6 +17,8 @@ from fairlead_controller.api.actions.image_checks import check_planned_images
 from fairlead_controller.api.actions.node_impact import inspect_workloads
 from fairlead_controller.api.actions.upgrade_review import list_conversion_impacts
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.concurrency.offload import run_planner
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.labels import is_valid_label
 from fairlead_controller.model.node import Fleet, Node, NodeRole
@@ -25,7 +26,6 @@ from fairlead_controller.model.node_impact import NodeImpact
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.pools import find_zone, get_pool_runtime
 from fairlead_controller.model.preflight import Finding
-from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact import pools

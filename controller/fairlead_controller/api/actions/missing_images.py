@@ -23,7 +23,7 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.placement import etcd_members
 from fairlead_controller.plan.rollout.required_images import MissingImage, list_missing_images, list_required_images
-from fairlead_controller.ports import SessionOver
+from fairlead_controller.wiring.ports import SessionOver
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 

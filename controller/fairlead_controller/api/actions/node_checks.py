@@ -15,9 +15,9 @@ from fairlead_controller.api.actions.preflight import (
 )
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, build_not_found_error, parse_resource_name
+from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Claim, Fleet, Node, NodeRole
-from fairlead_controller.offload import run_sized
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.components.kubelet_legacy import is_legacy_task
 from fairlead_controller.plan.memo import with_pauses

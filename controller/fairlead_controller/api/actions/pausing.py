@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import authorize_method
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_rolling_operation
+from fairlead_controller.fleet_state.activities import check_effects
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.conflicts import Request
 from fairlead_controller.plan.operations.effects import Effect

@@ -12,9 +12,9 @@ from fairlead_controller.api.actions.node_impact import inspect_placement
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.actions.upgrade_review import list_conversion_impacts
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node_impact import NodeImpact, PodReason
-from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact import addons, manifests, pools, pruning, tenants
 from fairlead_controller.plan.impact.nodes import describe_stranded_data
@@ -95,7 +95,7 @@ async def _check_crds(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
     if plan.previous is None or not plan.state.fleet.list_claims(plan.cluster):
         return ()
     changes = await asyncio.to_thread(manifests.list_crd_changes, plan.previous, plan.state.cluster)
-    can_query = manifests.can_list_releases_and_crds(plan.state)
+    can_query = manifests.can_list_helm_releases_and_crds(plan.state)
     live = await _fetch_crds(deps, plan.cluster, [change.name for change in changes]) if can_query else {}
     impacts = await asyncio.to_thread(list, manifests.find_lost_fields(changes, live))
     unchecked = [change.name for change in changes if change.before is None and change.name not in live]

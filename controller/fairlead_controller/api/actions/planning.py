@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api.actions.agent_support import (
     check_firewall_support,
     check_helm_support,
@@ -16,17 +15,18 @@ from fairlead_controller.api.actions.agent_support import (
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.encryption_changes import preview_encryption
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.concurrency.offload import run_planner
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import find_last_successful_apply
-from fairlead_controller.offload import run_planner
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
+from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.desired.image_pins import choose_pins
-from fairlead_controller.plan.desired.releases import read_releases
 from fairlead_controller.plan.impact.network import (
     list_firewall_notes,
     list_leak_guard_notes,
@@ -45,20 +45,20 @@ from fairlead_controller.plan.placement import nodes
 from fairlead_controller.plan.rolling_tables import awaits_approval
 from fairlead_controller.plan.rollout import moves as move_planner
 from fairlead_controller.plan.rollout import pin, schedule
-from fairlead_controller.plan.rollout.release_changes import ReleaseInputs, add_releases, drop_finished_removals
-from fairlead_controller.plan.status.releases import compute_release_statuses
+from fairlead_controller.plan.rollout.helm_changes import HelmReleaseInputs, add_helm_releases, drop_finished_removals
+from fairlead_controller.plan.status.helm_releases import compute_helm_release_statuses
 from fairlead_controller.plan.validation import address_conflicts, immutable_fields
-from fairlead_controller.plan.validation.object_conflicts import find_object_conflicts
-from fairlead_controller.plan.validation.release_rules import (
-    check_adopted_releases,
+from fairlead_controller.plan.validation.helm_rules import (
+    check_adopted_helm_releases,
     check_moved_charts,
     check_rolling_operation,
 )
-from fairlead_controller.ports import FleetImages
+from fairlead_controller.plan.validation.object_conflicts import find_object_conflicts
 from fairlead_controller.spec.own_security_files import list_group_prefix_notes
 from fairlead_controller.spec.parse import NEXT_STEP, add_line_numbers
 from fairlead_controller.spec.source import SpecSource
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import FleetImages
 from fairlead_wire.errors import Invalid, Problem, Refused
 from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, SKIP_HOOKS
 from fairlead_wire.reasons import Reason
@@ -138,15 +138,15 @@ async def compute_plan(
 
 async def _read_release_inputs(
     deps: ApiDependencies, newest: Cluster | None, spec: ClusterSpec, hooks: str, is_undo: bool
-) -> ReleaseInputs:
+) -> HelmReleaseInputs:
     if hooks not in ("", RUN_HOOKS, SKIP_HOOKS):
         raise Invalid("The choice for the hooks of Helm releases is invalid.", f"Use `{RUN_HOOKS}` or `{SKIP_HOOKS}`.")
-    if newest is None or not read_releases(newest):
-        return ReleaseInputs({}, hooks, is_undo)
+    if newest is None or not read_helm_releases(newest):
+        return HelmReleaseInputs({}, hooks, is_undo)
     state = await deps.reconciler.read_state(newest)
     minors = {catalog.get_minor_version(item.spec.kubernetes) for item in (newest.spec, spec)}
     can_retry = newest.rolling is None and len(minors) == 1
-    return ReleaseInputs(await run_planner(state, compute_release_statuses, state), hooks, is_undo, can_retry)
+    return HelmReleaseInputs(await run_planner(state, compute_helm_release_statuses, state), hooks, is_undo, can_retry)
 
 
 def check_plan_effects(repositories: Repositories, plan: Plan) -> None:
@@ -195,7 +195,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
     if newest is not None:
         check_moved_charts(candidate, newest)
         if lifecycle.adopts_running_version(newest, state):
-            check_adopted_releases(state, newest)
+            check_adopted_helm_releases(state, newest)
         else:
             check_rolling_operation(candidate, newest)
     network_notes = (
@@ -286,11 +286,11 @@ def _choose_image_pins(images: FleetImages, spec: ClusterSpec, newest: Cluster |
         return newest.image_pins if newest else {}
     # A lost build keeps its pin, but gets no new pin, because it may never be recovered.
     lost = images.expected.builds.keys() - images.inventory.builds.keys()
-    return choose_pins(catalog.get_release(spec.spec.kubernetes), newest, images.get_platform_images, lost)
+    return choose_pins(catalog.get_kubernetes_release(spec.spec.kubernetes), newest, images.get_platform_images, lost)
 
 
 def _build_candidate(
-    source: SpecSource, newest: Cluster | None, image_pins: ImagePins, edition: Edition, releases: ReleaseInputs
+    source: SpecSource, newest: Cluster | None, image_pins: ImagePins, edition: Edition, releases: HelmReleaseInputs
 ) -> tuple[Cluster, bool]:
     """Return the cluster revision that applying a submitted spec would create, and whether it equals the newest one."""
     candidate = Cluster(source.spec.name, (newest.revision if newest else 0) + 1, source.spec, source.files)
@@ -303,7 +303,7 @@ def _build_candidate(
     )
     if newest is not None:
         candidate = inherit_definitions(candidate, newest)
-    candidate = add_releases(candidate, newest, releases)
+    candidate = add_helm_releases(candidate, newest, releases)
     if newest is not None and _get_revision_content(newest) == _get_revision_content(candidate):
         return newest, True
     return drop_finished_removals(candidate, newest, releases), False

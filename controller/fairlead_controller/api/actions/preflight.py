@@ -13,6 +13,7 @@ from fairlead_controller.api.actions.image_checks import check_planned_images
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, format_resource_name
+from fairlead_controller.concurrency.offload import run_planner, run_sized
 from fairlead_controller.model.addons import (
     DEFAULT_ADDONS,
     get_enabled_addons,
@@ -23,7 +24,6 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.model.pools import find_pool_name, get_pool_runtime
 from fairlead_controller.model.preflight import Finding, InspectionResult
-from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import get_load_balancer_ranges
 from fairlead_controller.plan.catalog import KUBELET

@@ -15,7 +15,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.rollout.superseded_images import (
     FAIRLEAD_REPOSITORIES,
     ImageUse,
-    list_release_tags,
+    list_kubernetes_release_tags,
     select_expired,
 )
 from fairlead_controller.reconcile.pinned_images import list_kept_revisions, list_pinned_images
@@ -49,7 +49,7 @@ def read_image_use(repositories: Repositories) -> ImageUse:
             if revision := repositories.clusters.get(cluster.name, number):
                 retained |= _list_revision_tags(revision)
         for release in filter(catalog.is_supported, {record.kubernetes_version for record in snapshots}):
-            retained |= list_release_tags(catalog.get_release(release))
+            retained |= list_kubernetes_release_tags(catalog.get_kubernetes_release(release))
     return ImageUse(current, retained)
 
 
@@ -89,5 +89,5 @@ async def prune_images_forever(deps: ApiDependencies) -> None:
 def _list_revision_tags(revision: Cluster) -> set[str]:
     tags = set(map(normalize_reference, revision.image_pins))
     if catalog.is_supported(revision.spec.spec.kubernetes):
-        tags |= list_release_tags(catalog.get_cluster_release(revision))
+        tags |= list_kubernetes_release_tags(catalog.get_cluster_release(revision))
     return tags

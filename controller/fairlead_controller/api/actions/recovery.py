@@ -17,9 +17,9 @@ from fairlead_controller.plan.operations.node_keys import list_newer_keys
 from fairlead_controller.plan.operations.upgrade import find_unexpected_minor
 from fairlead_controller.plan.recovery.nodes import RecoveredFleet
 from fairlead_controller.plan.recovery.removals import list_removals
-from fairlead_controller.ports import AheadAgent
 from fairlead_controller.reconcile.recovery import read_reached_states, read_recovered_fleet
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import AheadAgent
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.security.identity import Principal
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
@@ -14,6 +13,7 @@ from fairlead_controller.api.actions.drain_node import resolve_drain_timeout
 from fairlead_controller.api.actions.forget_node import NodeMembership, read_membership
 from fairlead_controller.api.actions.replace_node import FAILURE_NOTE, find_replacement
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.operations.effects import build_removal_effect

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import check_node_change_allowed
@@ -21,6 +20,7 @@ from fairlead_controller.api.actions.forget_node import (
 from fairlead_controller.api.actions.preflight import check_control_plane_firewalls
 from fairlead_controller.api.actions.replacement_choice import choose_successor
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS, Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState

@@ -9,18 +9,18 @@ from functools import partial
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
 from fairlead.api.v1 import clusters_pb2
+from fairlead_controller.api.actions.helm_previews import fetch_previews
 from fairlead_controller.api.actions.live_objects import list_objects
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.actions.recovering_components import read_recovered_state
-from fairlead_controller.api.actions.release_previews import fetch_previews
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.upgrades import build_review_message
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import Finding
-from fairlead_controller.offload import run_planner
-from fairlead_controller.plan.desired.releases import read_releases
+from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.impact.nodes import ClusterObjects
 from fairlead_controller.plan.impact.scheduling import Object
 from fairlead_controller.plan.operations.conversion import preview_conversion
@@ -28,7 +28,7 @@ from fairlead_controller.plan.operations.lifecycle import adopts_running_version
 from fairlead_controller.plan.operations.upgrade import compare_minor_versions
 from fairlead_controller.plan.operations.wave_order import Wave, list_remaining_waves
 from fairlead_controller.plan.rolling_tables import find_open_upgrade
-from fairlead_controller.plan.status.releases import awaits_user, compute_release_statuses
+from fairlead_controller.plan.status.helm_releases import awaits_user, compute_helm_release_statuses
 from fairlead_controller.plan.validation.upgrade import names, readiness, removed_apis, versions
 from fairlead_controller.plan.validation.upgrade.disruption_budgets import check_budgets
 from fairlead_controller.plan.validation.upgrade.evictions import Eviction, list_eviction_impacts, list_evictions
@@ -87,9 +87,9 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
     drains, api_findings, release_findings = await asyncio.gather(
         _inspect_drains(deps, current, waves),
         _check_requested_apis(deps, current, candidate),
-        _check_release_apis(deps, plan),
+        _check_helm_release_apis(deps, plan),
     )
-    statuses = await run_planner(current, compute_release_statuses, current)
+    statuses = await run_planner(current, compute_helm_release_statuses, current)
     unfinished = [key for key, status in statuses.items() if not (status.is_settled or awaits_user(status))]
     findings = (
         *versions.check_version_step(previous, candidate),
@@ -99,7 +99,7 @@ async def review_upgrade(deps: ApiDependencies, plan: Plan, skipped: Collection[
         *readiness.check_control_plane(current),
         *readiness.check_agents(current),
         *await run_planner(current, lambda: list(readiness.check_current_revision(current))),
-        *readiness.check_releases(unfinished),
+        *readiness.check_helm_releases(unfinished),
         *api_findings,
         *release_findings,
         *_check_drains(drains),
@@ -176,17 +176,17 @@ async def _check_requested_apis(deps: ApiDependencies, current: ClusterState, ca
     ]
 
 
-async def _check_release_apis(deps: ApiDependencies, plan: Plan) -> list[Finding]:
+async def _check_helm_release_apis(deps: ApiDependencies, plan: Plan) -> list[Finding]:
     """Query an agent for the APIs in the installed Helm releases, which no client may have requested recently."""
     candidate = plan.state.cluster
-    releases = [release for release in read_releases(candidate).values() if not release.is_removal]
+    releases = [release for release in read_helm_releases(candidate).values() if not release.is_removal]
     findings: list[Finding] = []
     for key, preview in (await fetch_previews(deps, plan, releases, skips_install=True)).items():
         if isinstance(preview, str):
             reason = f"Could not check Helm release {key} for removed APIs: {preview.rstrip('.')}."
             findings.append(names.build_warning(names.REMOVED_APIS, reason, "Check it with `helm get manifest`."))
         else:
-            findings += removed_apis.check_release(candidate, key, preview.installed_kinds)
+            findings += removed_apis.check_helm_release(candidate, key, preview.installed_kinds)
     return findings
 
 

@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Any
 
 from fairlead.api.v1 import agents_pb2, agents_pb2_grpc
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api.access import LOG_READERS, get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.mutations import commit_change, record_event
@@ -18,13 +17,14 @@ from fairlead_controller.api.resource_names import (
     format_resource_name,
     parse_resource_name,
 )
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, UpgradeState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.operations.conflicts import Request
 from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.rollout import agent_waves
-from fairlead_controller.ports import FleetImages
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import FleetImages
 from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.reasons import Reason

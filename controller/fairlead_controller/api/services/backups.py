@@ -13,8 +13,8 @@ from fairlead_controller.backups.s3_options import S3Options, format_s3_url, par
 from fairlead_controller.model.backups.node_backups import NodeBackup
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
-from fairlead_controller.ports import ControllerBackups
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import ControllerBackups
 from fairlead_wire.errors import Refused
 from fairlead_wire.security.s3_credentials import S3Credentials
 

@@ -15,11 +15,11 @@ from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.actions.export_cluster import export_cluster
+from fairlead_controller.api.actions.helm_review import review_helm_releases
 from fairlead_controller.api.actions.kubeconfigs import issue_kubeconfig
 from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
-from fairlead_controller.api.actions.release_review import review_releases
 from fairlead_controller.api.actions.spec_sources import parse_next_revision, parse_source
 from fairlead_controller.api.actions.upgrade_review import UpgradeReview, review_upgrade
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -36,10 +36,10 @@ from fairlead_controller.api.views.cluster_status import load_cluster_view
 from fairlead_controller.api.views.hook_logs import load_hook_logs
 from fairlead_controller.api.views.messages import build_move_message
 from fairlead_controller.backups.policy.schedule import list_schedule_impacts
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact
 from fairlead_controller.model.preflight import Finding
-from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.desired import assignments
 from fairlead_controller.plan.impact.data_loss import list_data_deletions
 from fairlead_controller.plan.impact.images import list_image_changes
@@ -74,7 +74,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         findings, impacts, releases = await asyncio.gather(
             preflight.run_plan_preflight(self._deps, plan),
             find_impacts(self._deps, plan),
-            review_releases(self._deps, plan),
+            review_helm_releases(self._deps, plan),
         )
         response = await run_planner(plan.state, _build_plan_response, plan, review, findings, impacts)
         releases.add_to_plan(response)
@@ -99,7 +99,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         impacts = (*await find_impacts(self._deps, plan), *list_schedule_impacts(plan.previous, plan.state.cluster))
         findings = (*findings, *review.findings)
         impacts = (*impacts, *review.impacts)
-        releases = await review_releases(self._deps, plan, is_accepting=True)
+        releases = await review_helm_releases(self._deps, plan, is_accepting=True)
         deletions = await run_planner(plan.state, _list_data_deletions, plan)
         self._deps.join_findings.record_skipped_checks(plan.cluster, skipped)
         final_acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))

@@ -21,7 +21,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, build_not_found_error, parse_resource_name
 from fairlead_controller.grpc_server.handlers import make_raw_handler
 from fairlead_controller.model.node import Node
-from fairlead_controller.ports import RelayPipe
+from fairlead_controller.wiring.ports import RelayPipe
 from fairlead_wire.errors import BY_CODE, FairleadError, Invalid, Unreachable
 from fairlead_wire.images.own_images import check_pull_allowed
 from fairlead_wire.protocol.docker_calls import MAX_FRAME_BYTES, NEEDS_WRITE_ACCESS, RELAY_TARGET, SERVICE

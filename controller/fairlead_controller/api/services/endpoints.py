@@ -12,9 +12,9 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.services.web import Dashboard
 from fairlead_controller.api.views.endpoints import LiveEndpoints, read_endpoints
-from fairlead_controller.config import check_port, format_endpoint
 from fairlead_controller.model.fleet import MAX_CONFIGURED_ENDPOINTS, FleetRecord
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.config import check_port, format_endpoint
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.protocol.endpoints import Endpoint, remove_duplicates
 from fairlead_wire.util.hosts import is_host, split_address

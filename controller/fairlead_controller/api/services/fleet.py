@@ -22,10 +22,10 @@ from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Node
-from fairlead_controller.ports import AheadAgent
 from fairlead_controller.reconcile import adoption
 from fairlead_controller.reconcile.recovery import read_recovered_fleet, store_recovered_fleet
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import AheadAgent
 from fairlead_wire.errors import Missing
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.security.identity import Principal

@@ -32,11 +32,11 @@ from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views.assessment import assess_cluster
 from fairlead_controller.api.views.cluster_status import compute_node_healths, resolve_node_health
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, to_timestamp
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.pools import find_claimed_pool
-from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.desired.eviction import (
     DEFAULT_THRESHOLDS,
     find_eviction_thresholds,

@@ -20,9 +20,9 @@ from fairlead_controller.api.views.assessment import find_rolling_operation
 from fairlead_controller.api.views.hook_logs import add_hook_log
 from fairlead_controller.api.views.messages import build_operation_message
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
+from fairlead_controller.concurrency.offload import run_planner, run_sized
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.store.port import Repositories
 
 _STATES = {

@@ -14,7 +14,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name
 from fairlead_controller.api.views.cluster_status import list_cluster_nodes
 from fairlead_controller.model.node import Node, NodeRole
-from fairlead_controller.ports import RelayPipe
+from fairlead_controller.wiring.ports import RelayPipe
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.reasons import Reason
 

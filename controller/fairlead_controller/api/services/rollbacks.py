@@ -11,9 +11,9 @@ from fairlead.api.v1 import rollbacks_pb2, rollbacks_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
+from fairlead_controller.api.actions.helm_review import review_helm_releases
 from fairlead_controller.api.actions.plan_impact import find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
-from fairlead_controller.api.actions.release_review import review_releases
 from fairlead_controller.api.actions.rollback.preview import build_preview, compute_rollback_pin
 from fairlead_controller.api.actions.rollback.targets import check_builds_exist, read_target
 from fairlead_controller.api.actions.rotation.undo import undo_rotation
@@ -55,7 +55,7 @@ class RollbackService(rollbacks_pb2_grpc.RollbackServiceServicer):
         check_builds_exist(plan.state, deps.images, number)
         findings, impacts = await asyncio.gather(preflight.run_plan_preflight(deps, plan), find_impacts(deps, plan))
         preview = build_preview(plan, number, findings, impacts)
-        (await review_releases(deps, plan, is_accepting=not request.validate_only)).add_to_plan(preview.plan)
+        (await review_helm_releases(deps, plan, is_accepting=not request.validate_only)).add_to_plan(preview.plan)
         if request.validate_only:
             return rollbacks_pb2.UndoRolloutResponse(preview=preview)
         preflight.require_checks_passed(name, findings, skipped)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from fairlead.api.v1 import operations_pb2
-from fairlead_controller.activities import read_activities
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
+from fairlead_controller.fleet_state.activities import read_activities
 from fairlead_controller.model.activity import Activity
 from fairlead_controller.store.port import Repositories
 

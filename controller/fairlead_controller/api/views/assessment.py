@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.volume_status import load_volume_status
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.offload import run_planner
 from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, select_available
 from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.store.port import Repositories

@@ -17,6 +17,7 @@ from fairlead_controller.api.views.assessment import (
     find_phased_operation,
     load_backup_concerns,
 )
+from fairlead_controller.api.views.helm_status import build_helm_release_messages
 from fairlead_controller.api.views.messages import (
     SHORT_HASH_LENGTH,
     build_concern_message,
@@ -24,7 +25,6 @@ from fairlead_controller.api.views.messages import (
     to_timestamp,
 )
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
-from fairlead_controller.api.views.release_status import build_release_messages
 from fairlead_controller.model.backups.snapshot import BackupStatus, CopyLocation
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
@@ -101,7 +101,7 @@ class ClusterView:
                 clusters_pb2.AddonStatus(name=name, state=status.state.word, message=status.message)
                 for name, status in compute_addon_statuses(self.state).items()
             ],
-            releases=build_release_messages(self.state),
+            releases=build_helm_release_messages(self.state),
         )
 
     def _build_phased_operation(self) -> operations_pb2.Operation | None:

@@ -8,7 +8,7 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from fairlead.api.v1 import fleet_ca_pb2
-from fairlead_controller.loop_lag import LoopLagMonitor
+from fairlead_controller.concurrency.loop_lag import LoopLagMonitor
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import ControllerRole, HighAvailabilityStatus
 from fairlead_wire.display.fleet_ca import format_phase, is_rotating

@@ -13,18 +13,18 @@ from fairlead_controller.api.resource_names import CLUSTERS, NODES, strip_collec
 from fairlead_controller.api.subjects import list_visible_nodes
 from fairlead_controller.api.views.assessment import ClusterAssessment, assess_cluster
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationKind
-from fairlead_controller.offload import run_planner
-from fairlead_controller.plan.desired.releases import read_releases
+from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
 from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange
 from fairlead_controller.plan.status.explain import EXPLAINABLE_SUBJECTS, build_explanations, list_places_to_explain
-from fairlead_controller.plan.status.release_concerns import SUBJECT_PREFIX
+from fairlead_controller.plan.status.helm_concerns import SUBJECT_PREFIX
 from fairlead_controller.plan.status.restore_explanations import add_warnings, explain_concern, explain_running_restore
 from fairlead_controller.plan.status.rolling_status import explain_phase, list_stop_concerns
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
@@ -77,7 +77,7 @@ async def explain_resources(
     selected_name = node_cluster or target.cluster
     clusters = [item for item in fleet.clusters if not selected_name or item.name == selected_name]
     if target.release:
-        clusters = _select_by_release(clusters, target.release)
+        clusters = _select_by_helm_release(clusters, target.release)
         target = replace(target, node="")
     results = [item for cluster in clusters for item in await _explain_cluster(deps, cluster, target)]
     problems = [item for item in results if not item.well]
@@ -117,9 +117,9 @@ def _explain_status_concern(concern: concerns_pb2.Concern) -> Explanation:
     return Explanation(cluster, (fact,), concern.cure, concern.cause, well=is_warning)
 
 
-def _select_by_release(clusters: Sequence[Cluster], key: str) -> list[Cluster]:
+def _select_by_helm_release(clusters: Sequence[Cluster], key: str) -> list[Cluster]:
     """Return the clusters that have a Helm release. Raises `Missing` if there is none."""
-    if selected := [cluster for cluster in clusters if key in read_releases(cluster)]:
+    if selected := [cluster for cluster in clusters if key in read_helm_releases(cluster)]:
         return selected
     raise Missing(f"Release {key} is in another cluster.", f"Run `fairlead why {key}` without other names.")
 
@@ -137,7 +137,7 @@ def _resolve_names(names: Iterable[str], fleet: _VisibleFleet) -> ExplainScope:
     """
     clusters = {resource.name for resource in fleet.clusters}
     nodes = {resource.name for resource in fleet.nodes}
-    releases = {key for cluster in fleet.clusters for key in read_releases(cluster)}
+    releases = {key for cluster in fleet.clusters for key in read_helm_releases(cluster)}
     target = ExplainScope()
     for name in names:
         node = strip_collection(NODES, name)

@@ -22,6 +22,7 @@ from fairlead_controller.api.views.messages import build_concern_message, build_
 from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
 from fairlead_controller.api.views.shared_cache import SharedCache
+from fairlead_controller.concurrency.offload import run_planner, run_sized
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
@@ -29,7 +30,6 @@ from fairlead_controller.model.disk_usage import ControllerBackupStatus
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.pools import find_claimed_pool
-from fairlead_controller.offload import run_planner, run_sized
 from fairlead_controller.plan.desired.eviction import (
     DEFAULT_THRESHOLDS,
     EvictionThresholds,

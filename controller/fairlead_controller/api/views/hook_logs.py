@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.offload import run_planner
-from fairlead_controller.plan.status.releases import find_hook_logs
+from fairlead_controller.plan.status.helm_releases import find_hook_logs
 from fairlead_wire.protocol.hook_logs import has_hook_log, parse_hook_log, restore_hook_log
 from fairlead_wire.util.terminal_text import escape_controls
 

@@ -25,11 +25,11 @@ from fairlead_controller.api.views.controller_metrics import (
 from fairlead_controller.api.views.credentials import collect_credential_metrics, load_credentials
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
 from fairlead_controller.api.views.volume_status import load_volume_status
+from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, NodeState
 from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation
 from fairlead_controller.model.backups.volumes import VolumeBackup
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
-from fairlead_controller.offload import run_sized
 from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.status.volume_concerns import VolumeStatus
 from fairlead_wire.display.backups import is_restoring

@@ -12,8 +12,8 @@ from dataclasses import replace
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_controller.model.move import Move, MoveAction
+from fairlead_controller.plan.desired.helm_releases import list_former_paths
 from fairlead_controller.plan.desired.key_rotation import STAMP_VARIABLE
-from fairlead_controller.plan.desired.releases import list_former_paths
 from fairlead_controller.plan.rollout.pruning import (
     explain_why_kept,
     find_cascading_parent,

@@ -11,7 +11,7 @@ from fairlead_controller.api.pagination import decode_numeric_page_token, encode
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error, parse_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.operation import Operation, OperationKind
-from fairlead_controller.plan.desired.releases import omit_release_files
+from fairlead_controller.plan.desired.helm_releases import omit_helm_release_files
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
 from fairlead_controller.store.port import Repositories, Revision
 from fairlead_wire.errors import Missing
@@ -54,7 +54,7 @@ def get_revision(request: pb.GetRevisionRequest, repositories: Repositories) -> 
     results = _read_results(repositories, revision.cluster, revision.accepted_at)
     message = _build_revision_message(repositories, revision, previous, results)
     message.spec_yaml = revision.spec_yaml
-    message.files.extend(sorted(omit_release_files(revision.files)))
+    message.files.extend(sorted(omit_helm_release_files(revision.files)))
     previous_yaml = _require_revision(repositories, revision.cluster, previous).spec_yaml if previous else ""
     lines = unified_diff(
         previous_yaml.splitlines(),

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.controllers import ControllerRole
-from fairlead_controller.offload import run_sized
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.status.volume_concerns import VolumeStatus, assess_volumes
 

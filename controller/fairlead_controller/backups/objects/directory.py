@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import BinaryIO, TypeVar
 
 from fairlead_controller.backups.objects.store import Chunks, read_file
-from fairlead_controller.disk_reserve import DiskReserve, get_default_reserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve, get_default_reserve
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.atomic_files import remove_file, sync_directory

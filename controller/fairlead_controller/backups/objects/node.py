@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator
 from fairlead.agent.v1 import copies_pb2 as pb
 from fairlead.agent.v1.session_pb2 import Instruction
 from fairlead_controller.backups.objects.store import Chunks
-from fairlead_controller.disk_reserve import DiskReserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve
 from fairlead_controller.model.node import Node
-from fairlead_controller.ports import Instructions
+from fairlead_controller.wiring.ports import Instructions
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.protocol.copies import COPIES_DIR, PART_BYTES
 from fairlead_wire.reasons import Reason

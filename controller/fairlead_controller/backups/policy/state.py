@@ -12,7 +12,7 @@ from fairlead_controller.backups.policy.schedule import (
     compute_due_time,
     get_schedule,
 )
-from fairlead_controller.disk_reserve import DiskReserve
+from fairlead_controller.fleet_state.disk_reserve import DiskReserve
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
 from fairlead_controller.model.cluster_spec import BackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase

@@ -19,6 +19,7 @@ from fairlead_controller.plan.desired.context import (
     build_cluster_context,
     build_node_context,
 )
+from fairlead_controller.plan.desired.helm_releases import build_helm_release_objects
 from fairlead_controller.plan.desired.key_rotation import assign_issuer, build_rewrite_actions, build_trust_patches
 from fairlead_controller.plan.desired.leak_guard import build_leak_guard_file, has_leak_guard
 from fairlead_controller.plan.desired.node_firewall import (
@@ -34,7 +35,6 @@ from fairlead_controller.plan.desired.objects import (
     build_node_objects,
     list_runtime_classes,
 )
-from fairlead_controller.plan.desired.releases import build_release_objects
 from fairlead_controller.plan.desired.wave_requests import build_reboot_actions, build_wave_drains
 from fairlead_controller.plan.desired.zones import Zones, apply_zones, build_zones
 from fairlead_controller.plan.memo import ClusterMemo
@@ -58,7 +58,7 @@ from fairlead_wire.protocol.node_firewall import NodeAddresses
 def build_desired_assignments(state: ClusterState, membership_plan: MembershipPlan) -> Mapping[str, Assignment]:
     """Return the containers, files and objects that each node should have, by ID, with revision 0 and no removals.
 
-    Raise `catalog.UnknownRelease` if the Kubernetes version is not supported.
+    Raise `catalog.UnknownKubernetesRelease` if the Kubernetes version is not supported.
     """
     cluster = state.cluster
     fleet = state.fleet
@@ -172,7 +172,7 @@ def _build_objects(
     core = list(_build_core_objects(context, (*staying.values(), *leaving_contexts), stamp))
     core += (stamp_object(spec, stamp) for spec in build_trust_patches(cluster, context.pki))
     addons = [stamp_object(spec, stamp) for spec in build_addon_objects(context, tuple(staying.values()))]
-    releases = [stamp_object(spec, stamp) for spec in build_release_objects(context)]
+    releases = [stamp_object(spec, stamp) for spec in build_helm_release_objects(context)]
     drains = build_drain_requests(cluster, (node for node, _ in leaving))
     drains += build_wave_drains(cluster, {node_id: node.name for node_id, node in staying.items()})
     return _ClusterObjects(core, drains, encode_change(change), addons, releases)

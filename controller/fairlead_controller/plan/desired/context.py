@@ -52,7 +52,7 @@ class ClusterContext:
     key: str
     cluster: Cluster = field(compare=False)
     pki: ClusterPki = field(compare=False, repr=False)
-    release: catalog.Release = field(compare=False)
+    release: catalog.KubernetesRelease = field(compare=False)
     control_planes: tuple[ControlPlaneNode, ...] = field(compare=False)
     has_workers: bool = field(compare=False)
     addon_images: Mapping[str, str] = field(compare=False)
@@ -158,7 +158,7 @@ def build_cluster_context(
 ) -> ClusterContext:
     """Build the cluster-wide inputs for component specs. `nodes` is keyed by ID.
 
-    Raise `catalog.UnknownRelease` if the Kubernetes version is not supported.
+    Raise `catalog.UnknownKubernetesRelease` if the Kubernetes version is not supported.
     """
     control_planes = tuple(
         sorted(
@@ -203,7 +203,7 @@ def build_node_context(
     )
 
 
-def has_releases(cluster: Cluster) -> bool:
+def has_helm_releases(cluster: Cluster) -> bool:
     """Return whether a revision installs or uninstalls a Helm release."""
     return any(path.startswith(RELEASE_FILE_PREFIX) for path in cluster.files)
 
@@ -223,7 +223,7 @@ def _compute_cache_key(
         spec,
         {path: content for path, content in cluster.files.items() if path not in omitted},
         sorted(get_enabled_addons(cluster)),
-        has_releases(cluster),  # control plane nodes then keep the Helm image
+        has_helm_releases(cluster),  # control plane nodes then keep the Helm image
         {name: compute_digest(content) for name, content in (*pki.authorities.items(), *pki.secrets.items())},
         [[member.name, member.address, member.has_etcd] for member in control_planes],
         has_workers,

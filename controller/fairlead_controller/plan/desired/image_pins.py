@@ -48,7 +48,7 @@ def is_build_served(reference: str, image_ids: Mapping[str, str], lookup: ImageL
 
 
 def choose_pins(
-    release: catalog.Release, previous: Cluster | None, lookup: ImageLookup, lost: Collection[str] = ()
+    release: catalog.KubernetesRelease, previous: Cluster | None, lookup: ImageLookup, lost: Collection[str] = ()
 ) -> ImagePins:
     """Return the pins for a new revision: the builds of the release's images that the fleet has now.
 

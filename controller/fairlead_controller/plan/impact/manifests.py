@@ -31,7 +31,7 @@ class CrdChange:
     after: Document
 
 
-def can_list_releases_and_crds(state: ClusterState) -> bool:
+def can_list_helm_releases_and_crds(state: ClusterState) -> bool:
     """Return whether a cluster has control plane nodes, and all of their agents list Helm releases and CRDs."""
     claims = (claim for claim in state.fleet.list_claims(state.cluster.name) if claim.role is NodeRole.CONTROL_PLANE)
     nodes = [state.fleet.get_node(claim.node_id) for claim in claims]
@@ -42,7 +42,7 @@ def plan_checks(state: ClusterState) -> Iterator[ImpactCheck]:
     """Yield an impact check of Helm's releases if the manifests have charts."""
     config = state.cluster.spec.spec
     entries = [entry for entry in config.manifests if isinstance(entry, ChartEntry)]
-    if entries and can_list_releases_and_crds(state):
+    if entries and can_list_helm_releases_and_crds(state):
         topic = "whether Helm also manages the charts in spec.manifests"
         yield ImpactCheck(topic, (_RELEASES,), partial(_find_release_conflicts, entries, config.tenants))
 

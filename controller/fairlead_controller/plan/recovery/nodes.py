@@ -155,7 +155,7 @@ class _FleetRecovery:
         indexes = {name: addresses.find_range_index(network, entry.pod_cidr) for name, entry in inventory.items()}
         previous = dict(self._claims)
         if not verified:
-            self._release_outdated_claims(cluster, indexes)
+            self._delete_outdated_claims(cluster, indexes)
         taken = {claim.range_index for _, claim in self._list_claimed_nodes(cluster)}
         peers = {
             name: format_peer_url(entry.address)
@@ -201,7 +201,7 @@ class _FleetRecovery:
             return node.id not in self._claims and self._is_unverified(node)
         return node.id not in self._claims or self._is_unverified(node)
 
-    def _release_outdated_claims(self, cluster: Cluster, indexes: Mapping[str, int | None]) -> None:
+    def _delete_outdated_claims(self, cluster: Cluster, indexes: Mapping[str, int | None]) -> None:
         """Drop the restored cluster memberships that the node list from the agents replaces or contradicts."""
         taken = set(indexes.values())
         for node, claim in self._list_claimed_nodes(cluster):

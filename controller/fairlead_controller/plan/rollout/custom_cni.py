@@ -6,7 +6,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.connectivity_checks import DNS
-from fairlead_controller.plan.desired.releases import read_chart
+from fairlead_controller.plan.desired.helm_releases import read_chart
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import get_active_condition, get_check_status
 from fairlead_wire.protocol import conditions

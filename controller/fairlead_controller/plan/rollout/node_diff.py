@@ -16,6 +16,7 @@ from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired import objects
 from fairlead_controller.plan.desired.assignments import build_desired_assignments
+from fairlead_controller.plan.desired.helm_releases import list_former_paths
 from fairlead_controller.plan.desired.node_firewall import is_missing_nodes
 from fairlead_controller.plan.desired.object_writers import (
     ObjectWriters,
@@ -25,13 +26,12 @@ from fairlead_controller.plan.desired.object_writers import (
     reissue_returning_objects,
     stamp_removal,
 )
-from fairlead_controller.plan.desired.releases import list_former_paths
 from fairlead_controller.plan.memo import ClusterMemo, cache_per_instance
 from fairlead_controller.plan.observations import is_removed
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.pruning import build_prune_request, explain_why_kept
 from fairlead_wire.kubernetes.annotations import get_object_policy
-from fairlead_wire.kubernetes.helm_releases import is_release
+from fairlead_wire.kubernetes.helm_releases import is_helm_release
 from fairlead_wire.protocol.assignment import (
     PATCH_PREFIX,
     Assignment,
@@ -215,7 +215,7 @@ class NodeDiff:
         facts = self.node.facts
         if not facts.keeps_addons and get_object_policy(spec).owner:
             return False
-        if Capability.HELM not in facts.capabilities and is_release(spec.name):
+        if Capability.HELM not in facts.capabilities and is_helm_release(spec.name):
             return False
         return spec.path not in self.writers.moved_to_releases
 

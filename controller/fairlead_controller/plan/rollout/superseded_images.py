@@ -38,7 +38,7 @@ def select_superseded(tags: TaggedImages, use: ImageUse) -> TaggedImages:
         tag
         for version in catalog.RELEASES
         for edition in Edition
-        for tag in list_release_tags(catalog.get_release(version, edition))
+        for tag in list_kubernetes_release_tags(catalog.get_kubernetes_release(version, edition))
         if not tag.startswith("docker.io/library/")  # users often push these themselves
     }
     candidates = [
@@ -55,7 +55,7 @@ def select_expired(tags: TaggedImages, use: ImageUse, now: float) -> TaggedImage
     return _select_unused(candidates, tags, use)
 
 
-def list_release_tags(release: catalog.Release) -> set[str]:
+def list_kubernetes_release_tags(release: catalog.KubernetesRelease) -> set[str]:
     """Return the full references of a release's images."""
     return set(map(normalize_reference, release.images.values()))
 
@@ -66,7 +66,7 @@ def _select_unused(candidates: Collection[str], tags: TaggedImages, use: ImageUs
     for name in tags.keys() - unused:
         repository, _, version = name.rpartition(":")
         if repository == _KUBELET_REPOSITORY and catalog.is_supported(version):  # a release that stays is complete
-            unused -= list_release_tags(catalog.get_release(version))
+            unused -= list_kubernetes_release_tags(catalog.get_kubernetes_release(version))
     return {name: tags[name] for name in sorted(unused)}
 
 

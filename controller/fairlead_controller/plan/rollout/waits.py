@@ -78,7 +78,7 @@ class MoveGate:
             MoveAction.CONFIGURE: self._check_configure,
             MoveAction.REPLACE: self._check_replace,
             MoveAction.REMOVE: self._check_remove,
-            MoveAction.RELEASE: self._check_release,
+            MoveAction.RELEASE: self._check_node_departure,
         }
         return rules[move.action](move)
 
@@ -265,7 +265,7 @@ class MoveGate:
             return NO_WAIT
         return Wait(f"waiting for {_describe_component(first)} to be removed from {first.node}", _get_target(first))
 
-    def _check_release(self, move: Move) -> Wait:
+    def _check_node_departure(self, move: Move) -> Wait:
         """Return what blocks releasing a node from its cluster."""
         if wait := self._wait_for_volumes(move):
             return wait

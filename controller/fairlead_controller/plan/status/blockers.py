@@ -16,8 +16,8 @@ from fairlead_controller.plan.status import pod_startup
 from fairlead_controller.plan.status.causes import Place
 from fairlead_controller.plan.status.concerns import FILES, LOGS_REMEDY, NODE, OBJECTS
 from fairlead_controller.plan.status.cordons import CORDON, list_cordon_warnings
+from fairlead_controller.plan.status.helm_concerns import SUBJECT_PREFIX
 from fairlead_controller.plan.status.node_steps import SETTLED_STATES, WAITING
-from fairlead_controller.plan.status.release_concerns import SUBJECT_PREFIX
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.display.state_phrases import phrase_state
 from fairlead_wire.protocol.task import TaskState

@@ -27,6 +27,7 @@ from fairlead_controller.plan.rollout.prefetch import advise_on_failed_pull, des
 from fairlead_controller.plan.rollout.versions import describe_downgrade
 from fairlead_controller.plan.status.addon_health import compute_addon_object_statuses
 from fairlead_controller.plan.status.connectivity_diagnosis import list_connectivity_concerns
+from fairlead_controller.plan.status.helm_concerns import list_helm_release_concerns
 from fairlead_controller.plan.status.pod_startup import find_startup_blockers
 from fairlead_controller.plan.status.progress import compute_progress
 from fairlead_controller.plan.status.quorum_loss import (
@@ -35,7 +36,6 @@ from fairlead_controller.plan.status.quorum_loss import (
     find_quorum_loss,
     find_split_brain,
 )
-from fairlead_controller.plan.status.release_concerns import list_release_concerns
 from fairlead_controller.plan.status.rolling_status import list_stop_concerns
 from fairlead_controller.plan.status.unreachable_advice import advise_on_unreachable
 from fairlead_wire.display.log_excerpts import shorten_excerpt
@@ -96,7 +96,7 @@ def list_concerns(
     if quorum_loss is not None:  # all remaining concerns would only be its consequences
         return tuple(concerns)
 
-    addon_concerns = (*list_release_concerns(state, is_changing), *_list_addon_concerns(state, is_changing))
+    addon_concerns = (*list_helm_release_concerns(state, is_changing), *_list_addon_concerns(state, is_changing))
     concerns += find_startup_blockers(state, is_changing)
     concerns += addon_concerns
     has_specific_concern = bool(node_concerns or addon_concerns)
@@ -265,7 +265,7 @@ def _list_failed_change_concerns(state: ClusterState, latest_operation: Operatio
     """
     if latest_operation is None or latest_operation.state is not OperationState.FAILED:
         return
-    current_progress = compute_progress(state, moves.plan_moves(state)).include_releases()
+    current_progress = compute_progress(state, moves.plan_moves(state)).include_helm_releases()
     if not current_progress.done or current_progress.failure:
         subject = f"revision {latest_operation.revision}"
         fix = REAPPLY_REMEDY

@@ -29,7 +29,7 @@ from fairlead_controller.plan.status.causes import (
 )
 from fairlead_controller.plan.status.concerns import CHANGE, NODE, PLACEMENT
 from fairlead_controller.plan.status.connectivity_diagnosis import select_nodes_passing_checks
-from fairlead_controller.plan.status.release_concerns import SUBJECT_PREFIX, describe_release
+from fairlead_controller.plan.status.helm_concerns import SUBJECT_PREFIX, describe_helm_release
 from fairlead_wire.protocol.assignment import Assignment
 
 HEALTHY_REMARK = "No problems found."
@@ -52,7 +52,7 @@ def build_explanations(
     if blockers:
         return tuple(_explain_concern(state, blocker, scope, history) for blocker in blockers)
     if scope.release:
-        return (_explain_release(state, scope.release),)
+        return (_explain_helm_release(state, scope.release),)
     latest_change = history.newest
     is_whole_cluster = not (scope.node or scope.component)
     if is_whole_cluster and latest_change is not None and latest_change.operation.state is OperationState.RUNNING:
@@ -192,10 +192,10 @@ def _explain_running_change(state: ClusterState, latest_change: RequestedChange)
     return Explanation(name, (running_fact, latest_change.fact), WATCH_HINT)
 
 
-def _explain_release(state: ClusterState, key: str) -> Explanation:
+def _explain_helm_release(state: ClusterState, key: str) -> Explanation:
     """Return the explanation for a Helm release without a concern. It may wait for something else that has one."""
     name = state.cluster.name
-    fact, is_settled = describe_release(state, key)
+    fact, is_settled = describe_helm_release(state, key)
     if is_settled:
         return Explanation(name, (fact,), remark=HEALTHY_REMARK, well=True)
     return Explanation(name, (fact,), f"Run `fairlead why {name}` to see what the release waits for.")

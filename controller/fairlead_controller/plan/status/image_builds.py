@@ -102,7 +102,7 @@ def build_takeover_image_warning(
     return Concern((node.name,), TAKEOVER_IMAGE, reason, cause, remedy, since, warning=True)
 
 
-def _find_unserved_pins(release: catalog.Release, pins: ImagePins, lookup: ImageLookup) -> set[ImageUse]:
+def _find_unserved_pins(release: catalog.KubernetesRelease, pins: ImagePins, lookup: ImageLookup) -> set[ImageUse]:
     """Return the images and platforms whose pinned build the fleet's registry does not serve."""
     return {
         (name, platform)
@@ -124,7 +124,7 @@ def _iter_image_uses(state: ClusterState) -> Iterator[ImageUse]:
                 yield from ((name, platform) for name in list_chart_image_names(state.cluster))
 
 
-def _resolve_images(release: catalog.Release, pins: ImagePins, uses: set[ImageUse]) -> dict[ImageUse, str]:
+def _resolve_images(release: catalog.KubernetesRelease, pins: ImagePins, uses: set[ImageUse]) -> dict[ImageUse, str]:
     """Return the reference that each use of an image resolves to."""
     platforms = {platform for _, platform in uses}
     return {

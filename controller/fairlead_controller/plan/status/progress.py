@@ -12,7 +12,7 @@ from fairlead_controller.model.cluster_state import ClusterState, NodeObservatio
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import Step
 from fairlead_controller.plan.desired.connectivity_checks import PODS, describe_target
-from fairlead_controller.plan.desired.releases import read_releases
+from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import (
@@ -27,6 +27,7 @@ from fairlead_controller.plan.rollout.node_diff import (
 from fairlead_controller.plan.status.addon_health import AWAITING_CNI, compute_addon_object_statuses
 from fairlead_controller.plan.status.cni import CNI, CNI_REMEDY
 from fairlead_controller.plan.status.connectivity_results import FailedCheck, find_failed_checks
+from fairlead_controller.plan.status.helm_releases import awaits_user, compute_helm_release_statuses
 from fairlead_controller.plan.status.node_steps import (
     SETTLED_STATES,
     WAITING,
@@ -35,7 +36,6 @@ from fairlead_controller.plan.status.node_steps import (
     describe_node_failures,
 )
 from fairlead_controller.plan.status.pod_startup import SUBJECTS, describe_blocking_condition, find_startup_blockers
-from fairlead_controller.plan.status.releases import awaits_user, compute_release_statuses
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.protocol.hook_logs import has_hook_log
 from fairlead_wire.protocol.task import TaskState
@@ -58,7 +58,7 @@ class Progress:
     are_releases_done: bool = True
     release_failure: str = ""
 
-    def include_releases(self) -> Progress:
+    def include_helm_releases(self) -> Progress:
         """Return the progress of an `apply`. A failed release is often the cause of a failed add-on or manifest."""
         return replace(self, done=self.done and self.are_releases_done, failure=self.release_failure or self.failure)
 
@@ -178,10 +178,10 @@ def _add_release_progress(state: ClusterState, base: Progress, progress: Progres
 
 def _select_awaited_releases(state: ClusterState) -> dict[str, ObservedStatus]:
     """Return the status of each Helm release that an `apply` waits for, by the name of its step."""
-    releases = read_releases(state.cluster)
+    releases = read_helm_releases(state.cluster)
     statuses = {
         f"release {key}": status
-        for key, status in compute_release_statuses(state).items()
+        for key, status in compute_helm_release_statuses(state).items()
         if not (releases[key].is_removal and status.is_settled and releases[key].revision < state.cluster.revision)
     }
     awaited = {name: status for name, status in statuses.items() if not awaits_user(status)}

@@ -87,7 +87,7 @@ def _find_matching_schema(spec: ClusterSpec, component: str, schemas: OptionSche
     if schema is None or not catalog.is_supported(version):
         return None
     matching_images = {schema.image.replace(patch, version) for patch in catalog.list_patch_versions(version)}
-    return schema if catalog.get_release(version).images.get(component) in matching_images else None
+    return schema if catalog.get_kubernetes_release(version).images.get(component) in matching_images else None
 
 
 def _build_problems(path: str, errors: Iterator[tuple[str, str]]) -> Iterator[Problem]:

@@ -7,7 +7,7 @@ standby again, because its memory may differ from the database. It exits (`step_
 Two controllers must never act at once. A former leader cannot write, because all writes use the connection that holds
 the lock. Other effects, such as responding to a call or deleting a shared file, call `require_lease` first. The lease
 expires before a standby may terminate the leader's connection (`store.postgres.lease`). A leader that hangs would keep
-the lock, so the event loop, the takeover and the shutdown have time limits.
+the lock, so the event loop, the promotion and the shutdown have time limits.
 
 The wait for the lock blocks in the database driver, so it runs on a daemon thread that cannot delay an exit. The lock
 can arrive just after a request to stop. The store is then closed without serving.
@@ -27,11 +27,9 @@ from importlib.metadata import version
 
 import structlog
 
-from fairlead_controller.background import BackgroundTasks
-from fairlead_controller.config import ServeConfig
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.controllers import ControllerRecord
 from fairlead_controller.model.event import Event
-from fairlead_controller.ports import Clock
 from fairlead_controller.process.leadership.directory import ControllerDirectory
 from fairlead_controller.process.leadership.step_down import limit_duration, monitor_event_loop, step_down
 from fairlead_controller.process.leadership.threads import run_in_daemon_thread
@@ -43,6 +41,8 @@ from fairlead_controller.store.repositories.controllers import ControllerTable
 from fairlead_controller.store.sql_store import SqlStore
 from fairlead_controller.store.sqlite.filesystem_check import detect_network_filesystem
 from fairlead_controller.web.certificate import load_user_certificate
+from fairlead_controller.wiring.config import ServeConfig
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError
 
 _log = structlog.get_logger(__name__)

@@ -11,7 +11,7 @@ from http import HTTPStatus
 
 from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, ProcessCollector, generate_latest
 
-from fairlead_controller.config import format_endpoint
+from fairlead_controller.wiring.config import format_endpoint
 from fairlead_wire.errors import Refused
 
 MAX_REQUEST_BYTES = 8192

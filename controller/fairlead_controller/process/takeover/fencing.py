@@ -20,9 +20,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from fairlead_controller.pki.fleet_trust import read_trust
-from fairlead_controller.ports import Sessions
 from fairlead_controller.process.takeover.state import REPLACED_FILE, TakeoverState, read_state, write_state
 from fairlead_controller.store.port import Store
+from fairlead_controller.wiring.ports import Sessions
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.takeover import find_takeover
 from fairlead_wire.reasons import Reason

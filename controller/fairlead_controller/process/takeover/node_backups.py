@@ -26,9 +26,8 @@ import structlog
 from fairlead_controller.backups.objects.encrypted import EncryptedStore
 from fairlead_controller.backups.objects.node import NodeStore
 from fairlead_controller.backups.objects.store import read_file
-from fairlead_controller.config import ServeConfig
-from fairlead_controller.copy_holders import CopyPlacement, read_copy_placement
 from fairlead_controller.dispatch.server import Dispatch
+from fairlead_controller.fleet_state.copy_holders import CopyPlacement, read_copy_placement
 from fairlead_controller.model.backups.node_backups import (
     NodeBackup,
     NodeBackupStatus,
@@ -43,6 +42,7 @@ from fairlead_controller.store.encryption import BackupKey
 from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite import backup as sqlite_backup
+from fairlead_controller.wiring.config import ServeConfig
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.copies import CONTROLLER_DIR, CopyName, parse_copy_names
 from fairlead_wire.protocol.endpoints import Endpoint
@@ -166,7 +166,7 @@ class NodeBackups:
 
         current_count = sum(self._newest in copies.names for copies in usable)
         if self._newest and current_count == len(holders):
-            await self._release_nodes(fleet, self._list_former_holders(placement, connected), self._newest)
+            await self._clear_former_holders(fleet, self._list_former_holders(placement, connected), self._newest)
         if any(copies.failure for copies in holders):
             self._pause = max(self._pause, RETRY_SECONDS)
         self._record_status(placement, holders, current_count)
@@ -235,7 +235,7 @@ class NodeBackups:
             plain.unlink(missing_ok=True)
             compressed.unlink(missing_ok=True)
 
-    async def _release_nodes(self, fleet: FleetRecord, nodes: Sequence[Node], newest: CopyName) -> None:
+    async def _clear_former_holders(self, fleet: FleetRecord, nodes: Sequence[Node], newest: CopyName) -> None:
         """Delete the backups of former holders, so that no takeover starts from an outdated one."""
         holders = dict(self._state.holders)
         for copies in await self._load_copies(fleet, nodes):

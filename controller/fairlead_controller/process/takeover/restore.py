@@ -12,7 +12,6 @@ from pathlib import Path
 
 from fairlead_controller.backups.objects.directory import DirectoryStore
 from fairlead_controller.backups.objects.encrypted import EncryptedStore, read_header
-from fairlead_controller.ports import Clock
 from fairlead_controller.process import backup_restore
 from fairlead_controller.process.address import check_host
 from fairlead_controller.process.s3_restore import find_backup_key
@@ -20,6 +19,7 @@ from fairlead_controller.process.setup import get_default_key_source
 from fairlead_controller.process.takeover.state import TakeoverState, write_state
 from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.restore import use_scratch_dir
+from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.protocol.copies import CONTROLLER_DIR, COPIES_DIR, CopyName, parse_copy_names
 from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints
@@ -62,7 +62,7 @@ async def take_over(
         )
     with backup_restore.lock_data_dir(data_dir), use_scratch_dir(data_dir, "downloading") as directory:
         name, path = await _decrypt_newest(copies, names, key, directory, report)
-        takeover = backup_restore.Takeover(node.id, node.generation)
+        takeover = backup_restore.TakeoverTarget(node.id, node.generation)
         result = await backup_restore.restore_with_lock_held(data_dir, path, key, clock, address, takeover=takeover)
         # Until this controller has chosen its own holders, another takeover can start on the old ones.
         holders = {holder.host: holder for holder in node.holders}

@@ -9,7 +9,7 @@ from typing import Any
 
 import psycopg
 
-from fairlead_controller.store.postgres.lease import TAKEOVER_SECONDS
+from fairlead_controller.store.postgres.lease import FAILOVER_SECONDS
 
 # These tables are not part of the schema or of backups.
 _CREATE_TABLES = """
@@ -40,4 +40,4 @@ def has_recent_foreign_heartbeat(connection: psycopg.Connection[Any]) -> bool:
     """Return whether a leader on the former primary may still have its lease. Locks are not replicated."""
     if connection.execute("SELECT to_regclass('fairlead_heartbeat')").fetchall() == [(None,)]:
         return False
-    return bool(connection.execute(_SELECT_FOREIGN_HEARTBEAT, (TAKEOVER_SECONDS,)).fetchall())
+    return bool(connection.execute(_SELECT_FOREIGN_HEARTBEAT, (FAILOVER_SECONDS,)).fetchall())

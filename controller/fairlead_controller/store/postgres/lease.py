@@ -1,6 +1,6 @@
 """Tracks for how long a connection is known to keep its locks.
 
-A standby terminates the leader's connection only after PostgreSQL has seen no statement on it for `TAKEOVER_SECONDS`.
+A standby terminates the leader's connection only after PostgreSQL has seen no statement on it for `FAILOVER_SECONDS`.
 A statement that PostgreSQL confirmed therefore protects the lock for that long, counted from when it was sent.
 """
 
@@ -10,7 +10,7 @@ import time
 
 LEASE_SECONDS = 8.0
 """The leader stops acting this long after it sent the last statement that PostgreSQL confirmed."""
-TAKEOVER_SECONDS = 10.0
+FAILOVER_SECONDS = 10.0
 """A standby terminates a lock holder's connection after this much silence, by PostgreSQL's clock."""
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 
-from fairlead_controller.store.postgres.lease import TAKEOVER_SECONDS
+from fairlead_controller.store.postgres.lease import FAILOVER_SECONDS
 
 # The keys apply within one database. All versions must use the same keys.
 LEADER_LOCK = 0x464C0001
@@ -49,4 +49,4 @@ def describe_leader_lock(connection: psycopg.Connection[Any]) -> str:
 
 
 def _build_parameters() -> dict[str, float]:
-    return {"leader": LEADER_LOCK, "write": WRITE_LOCK, "seconds": TAKEOVER_SECONDS}
+    return {"leader": LEADER_LOCK, "write": WRITE_LOCK, "seconds": FAILOVER_SECONDS}

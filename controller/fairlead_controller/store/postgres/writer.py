@@ -29,7 +29,7 @@ from fairlead_controller.store.postgres import heartbeats, locks
 from fairlead_controller.store.postgres.connections import apply_settings, open_connection, pin_to_server
 from fairlead_controller.store.postgres.dialect import build_engine
 from fairlead_controller.store.postgres.errors import ConnectionLost
-from fairlead_controller.store.postgres.lease import TAKEOVER_SECONDS, read_clock
+from fairlead_controller.store.postgres.lease import FAILOVER_SECONDS, read_clock
 from fairlead_controller.store.postgres.leased_connection import LeasedConnection
 from fairlead_controller.store.postgres.url import DatabaseUrl
 
@@ -127,7 +127,7 @@ class Writer:
 
     def _is_former_lease_possible(self) -> bool:
         """Return whether to wait for a leader on the former primary. A wrong server clock cannot prolong the wait."""
-        is_new = read_clock() - self._connected_at < TAKEOVER_SECONDS
+        is_new = read_clock() - self._connected_at < FAILOVER_SECONDS
         return is_new and heartbeats.has_recent_foreign_heartbeat(self._connection)
 
     def _write_heartbeat(self) -> None:

@@ -12,7 +12,7 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import parse_qs
 
-from fairlead_agent.releases import lock
+from fairlead_agent.helm_releases import lock
 from fairlead_wire.kubernetes.object_fields import get_field
 
 BINDING = f"{lock.BINDINGS}/{lock.NAME}"

@@ -1,4 +1,4 @@
-"""A fleet whose agents run the real `ReleaseReconciler`, with the invariants of Helm releases."""
+"""A fleet whose agents run the real `HelmReleaseReconciler`, with the invariants of Helm releases."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
-from fairlead_controller.plan.desired.releases import read_chart, read_releases
+from fairlead_controller.plan.desired.helm_releases import read_chart, read_helm_releases
 from fairlead_testing.simulation.mixed.fleet import MixedFleet
 from fairlead_testing.simulation.releases.apiserver import FakeApiServer
 from fairlead_testing.simulation.releases.helm import CONFIG_MAPS, JOBS, NAMESPACE, PODS, SECRETS, FakeHelm
@@ -21,7 +21,7 @@ from fairlead_testing.simulation.restore.node import EtcdNode
 from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.upgrade.agent_parts import DrainableObjects
 from fairlead_testing.simulation.user import CLUSTER
-from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, RUN_KEY, RUN_SECRETS_PATH, Release
+from fairlead_wire.kubernetes.helm_releases import RUN_HOOKS, RUN_KEY, RUN_SECRETS_PATH, HelmRelease
 from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.protocol.facts import Capability
 
@@ -52,7 +52,7 @@ class ReleaseFleet(MixedFleet):
     hooks: list[str] = field(default_factory=list)
     hook_seconds: float = HOOK_SECONDS
     broken_versions: set[str] = field(default_factory=set)
-    changes: dict[str, Release] = field(default_factory=dict)
+    changes: dict[str, HelmRelease] = field(default_factory=dict)
     on_write: Callable[[Write], None] = lambda write: None
     _change_ids: dict[FakeHelm, str] = field(default_factory=dict)
     _started_ids: set[str] = field(default_factory=set)
@@ -102,13 +102,15 @@ class ReleaseFleet(MixedFleet):
         super()._check_etcd_start(node, database)
         if self._newest_data is not before:
             self.apiserver.objects = dict(self._objects_by_write[self._newest_data.initial.writes[-1]])
-            self._reverted_names = {release.name for release in read_releases(self.read_cluster()).values()}
+            self._reverted_names = {release.name for release in read_helm_releases(self.read_cluster()).values()}
             self._forget_matching_releases()
 
     def _track_phase(self) -> None:
         super()._track_phase()
         cluster = self.database.now(lambda repositories: repositories.clusters.get(CLUSTER))
-        added = {item.change_id: item for item in read_releases(cluster).values() if item not in self.changes.values()}
+        added = {
+            item.change_id: item for item in read_helm_releases(cluster).values() if item not in self.changes.values()
+        }
         for release in added.values():
             self.trace.add_line("database", f"has {release}")
         if added:
@@ -173,7 +175,7 @@ class ReleaseFleet(MixedFleet):
             self._reverted_names.discard(helm.name)
 
     def _read_change_id(self, name: str) -> str:
-        secret = self.apiserver.objects[f"{RUN_SECRETS_PATH}/{Release(NAMESPACE, name).run_secret_name}"]
+        secret = self.apiserver.objects[f"{RUN_SECRETS_PATH}/{HelmRelease(NAMESPACE, name).run_secret_name}"]
         return json.loads(base64.b64decode(secret["data"][RUN_KEY]))["change_id"]
 
     def _track_purge(self, name: str) -> None:
@@ -207,4 +209,4 @@ class ReleaseFleet(MixedFleet):
             self.record_violation(f"a release has failed the {operation.kind}: {operation.error}")
         if operation.kind is OperationKind.APPLY and operation.state is OperationState.SUCCEEDED:
             cluster = self.database.now(lambda repositories: repositories.clusters.get(CLUSTER, operation.revision))
-            self._started_ids.update(release.change_id for release in read_releases(cluster).values())
+            self._started_ids.update(release.change_id for release in read_helm_releases(cluster).values())

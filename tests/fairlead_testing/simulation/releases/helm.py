@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, Protocol
 
-from fairlead_agent.releases.container import HelmResult
-from fairlead_agent.releases.hooks import ALL_EVENTS
-from fairlead_agent.releases.records import HelmRecord, decode_record, encode_record
+from fairlead_agent.helm_releases.container import HelmResult
+from fairlead_agent.helm_releases.hooks import ALL_EVENTS
+from fairlead_agent.helm_releases.records import HelmRecord, decode_record, encode_record
 from fairlead_testing.simulation.releases.apiserver import Response
 
 NAMESPACE = "default"

@@ -1,4 +1,4 @@
-"""The parts that the real `ReleaseReconciler` needs on a simulated server: an API client and the Helm containers."""
+"""The parts that the real `HelmReleaseReconciler` needs on a simulated server: an API client and Helm containers."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from http import HTTPStatus
 from typing import Any
 
 from fairlead_agent.components.restore.objects import RestoredObjects
-from fairlead_agent.releases.api import KubernetesApi
-from fairlead_agent.releases.container import HelmResult
-from fairlead_agent.releases.memory import RunMemory
-from fairlead_agent.releases.reconciler import AgentCredentials, ReleaseReconciler
+from fairlead_agent.helm_releases.api import KubernetesApi
+from fairlead_agent.helm_releases.container import HelmResult
+from fairlead_agent.helm_releases.memory import RunMemory
+from fairlead_agent.helm_releases.reconciler import AgentCredentials, HelmReleaseReconciler
 from fairlead_testing.simulation.process import SimulatedProcess
 from fairlead_testing.simulation.releases.apiserver import FakeApiServer, Response
 from fairlead_testing.simulation.releases.helm import FakeHelm
@@ -61,7 +61,7 @@ class HelmNode:
         self.remove_containers()
         agent, server = _AgentAccess(self, self.server.process), self.server
         memory = RunMemory(self.etcd_node.root / "releases.json")
-        releases = ReleaseReconciler(
+        releases = HelmReleaseReconciler(
             KubernetesApi(agent), agent, lambda: _CREDENTIALS, lambda: server.loop.view.assignment, server.wall, memory
         )
         restored = RestoredObjects(agent, lambda: server.loop.view.assignment.objects)

@@ -16,7 +16,7 @@ from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.observations import ObservedStatus
-from fairlead_controller.plan.status.releases import compute_release_statuses
+from fairlead_controller.plan.status.helm_releases import compute_helm_release_statuses
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.mixed.scenario import MixedScenario
 from fairlead_testing.simulation.releases.fleet import ReleaseFleet
@@ -125,7 +125,7 @@ class ReleaseScenario(MixedScenario):
     async def read_statuses(self) -> dict[str, ObservedStatus]:
         """Return the status that the controller shows for each release, by name."""
         state = await self.fleet.controller.subsystems.deps.reconciler.read_state(self.fleet.read_cluster())
-        return {key.partition("/")[2]: status for key, status in compute_release_statuses(state).items()}
+        return {key.partition("/")[2]: status for key, status in compute_helm_release_statuses(state).items()}
 
     async def wait_for_hook(self, hook: str) -> None:
         await self.wait_until(lambda: hook in self.fleet.hooks, f"the hook {hook}", 0.02)

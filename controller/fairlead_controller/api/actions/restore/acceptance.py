@@ -10,10 +10,10 @@ from fairlead_controller.api.actions.cluster_lookup import require_active_cluste
 from fairlead_controller.api.actions.restore.preview import PlannedRestore
 from fairlead_controller.api.actions.restore.secret_keys import store_restore_keys
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, build_not_found_error
+from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.phased_operation import PhasedOperation
-from fairlead_controller.operation_state import store_operations
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused

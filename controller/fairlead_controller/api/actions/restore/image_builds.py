@@ -51,7 +51,7 @@ def _list_superseded_images(cluster: Cluster, platforms: set[str], lookup: Image
     All nodes use the same tag, so the fleet must have the current tag for the workers' `platforms`.
     """
     release = catalog.get_cluster_release(cluster)
-    latest = catalog.get_release(release.version)
+    latest = catalog.get_kubernetes_release(release.version)
     for name, reference in release.images.items():
         pinned = set(cluster.image_pins.get(reference, ()))
         if catalog.is_addon_image(name) or not pinned or lookup(reference):
@@ -102,9 +102,11 @@ async def _list_unloaded_images(deps: ApiDependencies, node_id: str, builds: Map
     return [name for name, build in builds.items() if not present & {name, build}]
 
 
-def _build_refusal(cluster: Cluster, release: catalog.Release, missing: list[str], platforms: Iterable[str]) -> Refused:
+def _build_refusal(
+    cluster: Cluster, release: catalog.KubernetesRelease, missing: list[str], platforms: Iterable[str]
+) -> Refused:
     # A current image replaces a superseded one only if the fleet also has it for the workers' platforms.
-    superseded = set(missing) - set(catalog.get_release(release.version).images.values())
+    superseded = set(missing) - set(catalog.get_kubernetes_release(release.version).images.values())
     required = set(platforms).union(*(cluster.image_pins[name] for name in superseded))
     platform_args = " --platform ".join(sorted(required))
     return Refused(

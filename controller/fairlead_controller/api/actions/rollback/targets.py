@@ -10,16 +10,16 @@ from fairlead_controller.api.actions.restore.versions import build_revision
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.plan.catalog import get_minor_version
-from fairlead_controller.plan.desired.releases import omit_release_files
+from fairlead_controller.plan.desired.helm_releases import omit_helm_release_files
 from fairlead_controller.plan.operations.conflicts import Request
 from fairlead_controller.plan.operations.restore.restore_versions import find_upgrade
 from fairlead_controller.plan.operations.upgrade import compare_minor_versions
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.required_images import list_required_images
 from fairlead_controller.plan.validation.component_options import SchemaLookup
-from fairlead_controller.ports import FleetImages
 from fairlead_controller.spec.source import SpecSource
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.wiring.ports import FleetImages
 from fairlead_wire.errors import Missing, Problem, Refused
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.reasons import Reason
@@ -66,7 +66,7 @@ def _skip_retries(repositories: Repositories, newest: Cluster, number: int) -> i
     """Return the revision before those that differ from the newest only because Helm was run again."""
 
     def get_content(cluster: Cluster) -> tuple[object, ...]:
-        return cluster.spec, omit_release_files(cluster.files), cluster.edition, cluster.image_pins
+        return cluster.spec, omit_helm_release_files(cluster.files), cluster.edition, cluster.image_pins
 
     while number > 1 and (earlier := repositories.clusters.get(newest.name, number)):
         if earlier.files == newest.files or get_content(earlier) != get_content(newest):

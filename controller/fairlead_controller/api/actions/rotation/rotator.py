@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from functools import partial
 
 from fairlead.api.v1 import certificates_pb2
-from fairlead_controller.activities import check_effects
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.recovering_components import read_recovered_state
@@ -14,6 +13,7 @@ from fairlead_controller.api.actions.rotation.preview import build_rotation_prev
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, OPERATIONS, build_not_found_error, parse_resource_name
 from fairlead_controller.api.views.assessment import find_rolling_operation
+from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.model.rolling_operation import RollingOperation, RotationSettings

@@ -24,7 +24,7 @@ from fairlead_controller.plan.desired.addons import (
     tenants,
 )
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
-from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster, has_releases
+from fairlead_controller.plan.desired.context import ClusterContext, NodeContext, cache_per_cluster, has_helm_releases
 from fairlead_controller.plan.desired.key_rotation import stamp_workload
 from fairlead_controller.plan.k8s_objects import (
     Document,
@@ -88,7 +88,7 @@ def list_addon_image_names(enabled: Collection[str]) -> list[str]:
 
 def list_chart_image_names(cluster: Cluster) -> tuple[str, ...]:
     """Return the catalog names of the images that control plane nodes need to install or uninstall releases."""
-    return (HELM,) if has_releases(cluster) else ()
+    return (HELM,) if has_helm_releases(cluster) else ()
 
 
 @cache_per_cluster

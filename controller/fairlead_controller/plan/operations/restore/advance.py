@@ -17,7 +17,7 @@ from fairlead_controller.model.phased_operation import (
 )
 from fairlead_controller.plan.operations.restore import tables
 from fairlead_controller.plan.operations.restore.phase import NodeState, PhaseEnd, Transition
-from fairlead_controller.plan.operations.restore.restore_assignments import release
+from fairlead_controller.plan.operations.restore.restore_assignments import clear_operation_entries
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.protocol.assignment import Assignment, normalize_assignment
 from fairlead_wire.protocol.task import TaskState
@@ -38,7 +38,7 @@ def plan_phase(state: ClusterState) -> PhasePlan:
     """
     phased = state.cluster.phased
     if phased is None:
-        return PhasePlan(_list_changes(state, partial(release, state, None)))
+        return PhasePlan(_list_changes(state, partial(clear_operation_entries, state, None)))
     phase = tables.get_current_phase(phased)
     assignments = _list_changes(state, partial(phase.desired, state, phased))
     return PhasePlan(assignments, tuple(phase.pending(state, phased)))

@@ -141,10 +141,10 @@ def start_all(state: ClusterState, phased: PhasedOperation, node: NodeState) -> 
 
 def roll_back(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
     """Start all components on their untouched data, and delete the staged data."""
-    return _with_action(phased, node, release(state, phased, node), ActionKind.DISCARD_STAGED_ETCD_DATA)
+    return _with_action(phased, node, clear_operation_entries(state, phased, node), ActionKind.DISCARD_STAGED_ETCD_DATA)
 
 
-def release(state: ClusterState, phased: PhasedOperation | None, node: NodeState) -> Assignment:
+def clear_operation_entries(state: ClusterState, phased: PhasedOperation | None, node: NodeState) -> Assignment:
     """Remove everything that an operation has added to the node's assignment.
 
     A rollback does not wait for unreachable members, so the deletion of staged data stays assigned until it completes.
@@ -161,7 +161,9 @@ def release(state: ClusterState, phased: PhasedOperation | None, node: NodeState
 
 def discard_previous_data(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
     """Delete the data that the members kept at the switch."""
-    return _with_action(phased, node, release(state, phased, node), ActionKind.DISCARD_PREVIOUS_ETCD_DATA)
+    return _with_action(
+        phased, node, clear_operation_entries(state, phased, node), ActionKind.DISCARD_PREVIOUS_ETCD_DATA
+    )
 
 
 def _is_member(phased: PhasedOperation, node: NodeState) -> bool:

@@ -99,7 +99,9 @@ _TABLES: Mapping[OperationKind, tuple[Phase, ...]] = {
 _ENDINGS = (
     Phase(ROLLING_BACK, "Roll back", desired.roll_back, pending.wait_for_rollback),
     Phase(HALTED, "Wait for another restore", desired.keep_assignment, pending.wait_for_another_restore),
-    Phase(AWAITING_CONFIRMATION, "Wait for confirmation", desired.release, pending.wait_for_confirmation),
+    Phase(
+        AWAITING_CONFIRMATION, "Wait for confirmation", desired.clear_operation_entries, pending.wait_for_confirmation
+    ),
     Phase(DISCARDING, "Delete the previous data", desired.discard_previous_data, pending.wait_for_discard),
 )
 

@@ -100,7 +100,7 @@ def check_bundle(previous: Cluster | None, candidate: Cluster) -> Iterator[Findi
     version = candidate.spec.spec.kubernetes
     if version in catalog.RELEASES or (previous is not None and previous.spec.spec.kubernetes == version):
         return
-    references = map(catalog.get_release(version).get_image, catalog.VERSIONED_COMPONENTS)
+    references = map(catalog.get_kubernetes_release(version).get_image, catalog.VERSIONED_COMPONENTS)
     if missing := [reference for reference in references if reference not in candidate.image_pins]:
         yield Finding(
             BUNDLE,
@@ -117,7 +117,7 @@ def choose_default_version(inventory: ImageInventory) -> str:
     imported = [
         version
         for version in filter(catalog.is_supported, {reference.rpartition(":")[2] for reference in inventory.tags})
-        if inventory.get_platform_images(catalog.get_release(version).get_image(catalog.KUBELET))
+        if inventory.get_platform_images(catalog.get_kubernetes_release(version).get_image(catalog.KUBELET))
     ]
     return max(imported or list(catalog.RELEASES), key=parse_version)
 
@@ -125,7 +125,7 @@ def choose_default_version(inventory: ImageInventory) -> str:
 def list_role_images(role: NodeRole, version: str, cluster: Cluster | None = None) -> tuple[str, ...]:
     """Return the images that every node of a role needs, or nothing for an unsupported Kubernetes version."""
     control_plane = catalog.CONTROL_PLANE if role is NodeRole.CONTROL_PLANE else ()
-    release = catalog.get_release(version) if catalog.is_supported(version) else None
+    release = catalog.get_kubernetes_release(version) if catalog.is_supported(version) else None
     omitted = catalog.list_omitted_components(cluster.spec.spec.network) if cluster else ()
     names = (*RUNTIMES["docker"].node_components, catalog.PAUSE, *control_plane)
     return tuple(release.get_image(name) for name in names if name not in omitted) if release else ()

@@ -121,7 +121,7 @@ def check_current_revision(current: ClusterState) -> Iterator[Finding]:
         )
 
 
-def check_releases(unfinished: Sequence[str]) -> Iterator[Finding]:
+def check_helm_releases(unfinished: Sequence[str]) -> Iterator[Finding]:
     """Yield an error for the Helm releases that have failed or are still changing. Drains would evict their hooks."""
     if unfinished:
         yield build_error(

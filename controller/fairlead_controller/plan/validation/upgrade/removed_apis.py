@@ -65,7 +65,7 @@ def check_manifests(candidate: Cluster) -> Iterator[Finding]:
                 )
 
 
-def check_release(candidate: Cluster, key: str, installed_kinds: Iterable[str]) -> Iterator[Finding]:
+def check_helm_release(candidate: Cluster, key: str, installed_kinds: Iterable[str]) -> Iterator[Finding]:
     """Yield an error for each removed API in a Helm release. `installed_kinds` has "API_VERSION KIND" strings."""
     for entry in installed_kinds:
         api_version, _, kind = entry.partition(" ")
