@@ -7,6 +7,7 @@ from typing import Protocol
 
 from fairlead_agent.effects import ApplyResult, ObjectApplier
 from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.object_targets import decode_target
 
 
 class PseudoObjectApplier(Protocol):
@@ -26,7 +27,7 @@ class PseudoObjectRemover(Protocol):
 class ObjectRouter:
     """Routes assigned objects to Kubernetes or to handlers such as node drains, as `effects.ObjectApplier`.
 
-    `appliers` is keyed by the first segment of an object's name, and `removers` by the first segment of its path.
+    `appliers` and `removers` are keyed by the `kind` of a target's type.
     """
 
     def __init__(
@@ -40,12 +41,13 @@ class ObjectRouter:
         self._removers = removers or {}
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
-        """Apply a Kubernetes object, or a pseudo-object such as a node drain, depending on its name."""
-        return await self._appliers.get(spec.name.partition("/")[0], self._kubernetes).apply(spec)
+        """Apply a Kubernetes object, or a pseudo-object such as a node drain."""
+        return await self._appliers.get(spec.target.kind, self._kubernetes).apply(spec)
 
     async def remove(self, path: str) -> ApplyResult:
         """Delete a Kubernetes object, or undo a pseudo-object such as a node drain, depending on its path."""
-        return await self._removers.get(path.lstrip("/").partition("/")[0], self._kubernetes).remove(path)
+        target = decode_target(path.lstrip("/"))  # the path of a drain is its name
+        return await self._removers.get(target.kind, self._kubernetes).remove(path)
 
     async def prune(self, path: str) -> ApplyResult:
         """Prune a Kubernetes object that was dropped from the manifests."""

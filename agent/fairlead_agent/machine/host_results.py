@@ -20,7 +20,6 @@ from fairlead_agent.machine.instructions import (
     UndoHost,
     WriteFile,
 )
-from fairlead_agent.machine.object_queues import DRAIN_PREFIX, RELEASE_PREFIX
 from fairlead_agent.machine.objects import has_unsettled_helm_release
 from fairlead_agent.machine.outcomes import ApplyResult, Failed
 from fairlead_agent.machine.renewal import CLOCK_RETRY_SECONDS
@@ -38,6 +37,7 @@ from fairlead_agent.machine.view import (
 )
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.assignment import ObjectSpec, Removal
+from fairlead_wire.protocol.object_targets import HelmTarget, NodeDrain
 
 # Objects are reapplied at this interval, which reverts changes that others made to Fairlead's fields.
 REAPPLY_INTERVAL_SECONDS = 60.0
@@ -117,7 +117,7 @@ def _count_apply_failures(previous: ObjectState | None, value: ApplyResult) -> i
 
 def _schedule_next_apply(spec: ObjectSpec, value: ApplyResult, failures: int, now: Moment) -> float:
     """Return the monotonic time at which an object is applied again, or infinity."""
-    if value.applied and spec.name.startswith(DRAIN_PREFIX):
+    if value.applied and isinstance(spec.target, NodeDrain):
         return inf  # An agent that has not noticed a partition yet would drain a node that is back in service.
     if value.retry and not value.applied:
         return now.monotonic + _RETRY_SECONDS[min(failures, len(_RETRY_SECONDS)) - 1]
@@ -155,7 +155,7 @@ def _compute_ready_deadline(view: View, spec: ObjectSpec, previous: float, now: 
     """
     deadline = min(previous, now.monotonic + READY_TIMEOUT_SECONDS)
     expects_cni = _lacks_cni(view) and now.monotonic < view.assigned_at + CNI_TIMEOUT_SECONDS
-    expects_release = not spec.name.startswith(RELEASE_PREFIX) and has_unsettled_helm_release(view)
+    expects_release = not isinstance(spec.target, HelmTarget) and has_unsettled_helm_release(view)
     if list_pending_images(view) or expects_cni or expects_release:
         return now.monotonic + READY_TIMEOUT_SECONDS
     provided_at = max(view.fetched_at, view.first_attempt_at)

@@ -19,16 +19,11 @@ from operator import itemgetter
 from fairlead_agent.machine.copies import copy_view
 from fairlead_agent.machine.instructions import ApplyObject, ObjectInstruction, Queue, RemoveObject, Slot
 from fairlead_agent.machine.view import Moment, View
-from fairlead_wire.kubernetes import helm_releases
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
-from fairlead_wire.protocol import draining
 from fairlead_wire.protocol.assignment import ObjectSpec, Removal
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
+from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain
 
-DRAIN_PREFIX = f"{draining.KIND}/"
-RELEASE_PREFIX = f"{helm_releases.KIND}/"
-"""Objects whose names have this prefix stand for Helm releases."""
 TARGET_SECONDS = ObjectInstruction.deadline / 3
 """How long the last instruction in a full queue should take."""
 MAX_IN_FLIGHT = 64
@@ -73,9 +68,9 @@ def is_in_long_queue(instruction: ObjectInstruction) -> bool:
 
 def _choose_queue(item: ObjectSpec | Removal) -> Queue | None:
     """Return the queue of an object or a removal, or None for etcd membership and releases, which never wait."""
-    if item.name == MEMBERS_OBJECT_NAME or item.name.startswith(RELEASE_PREFIX):
+    if isinstance(item.target, (EtcdMembership, HelmTarget)):
         return None
-    if item.name.startswith(DRAIN_PREFIX):
+    if isinstance(item.target, NodeDrain):
         return Queue.DRAINS
     if isinstance(item, Removal):
         return Queue.SPEC if item.reason == REMOVED_FROM_MANIFESTS else Queue.CORE

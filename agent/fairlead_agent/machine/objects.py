@@ -19,13 +19,13 @@ from math import inf
 
 from fairlead_agent.machine.health import is_component_healthy
 from fairlead_agent.machine.instructions import Instruction, RemoveObject
-from fairlead_agent.machine.object_queues import DRAIN_PREFIX, RELEASE_PREFIX, Waiting, admit
+from fairlead_agent.machine.object_queues import Waiting, admit
 from fairlead_agent.machine.removals import APISERVER, list_ready_removals
 from fairlead_agent.machine.restore.stopping import ETCD
 from fairlead_agent.machine.view import Moment, View
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.assignment import ObjectSpec, RemovalKind
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
+from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain
 
 _PREREQUISITE_PREFIXES = ("namespace/", "customresourcedefinition/")
 _FIRST_ATTEMPT = -inf
@@ -49,7 +49,7 @@ def forget_outdated_object(view: View, spec: ObjectSpec) -> View:
 
 def has_unsettled_helm_release(view: View) -> bool:
     """Return whether a Helm release is still to be applied. A failed release blocks the later ones indefinitely."""
-    states = [view.get_object_state(spec) for spec in view.assignment.objects if spec.name.startswith(RELEASE_PREFIX)]
+    states = [view.get_object_state(spec) for spec in view.assignment.objects if isinstance(spec.target, HelmTarget)]
     if any(state is not None and state.has_failed for state in states):
         return False
     return any(state is None or not state.applied for state in states)
@@ -91,7 +91,7 @@ def _list_due_objects(view: View, now: Moment) -> Iterator[tuple[float, ObjectSp
 
 def _select_current_stage(new: list[ObjectSpec]) -> list[ObjectSpec]:
     """Return those of the objects without a result that need not wait for another one."""
-    others = [spec for spec in new if not spec.name.startswith(RELEASE_PREFIX)]
+    others = [spec for spec in new if not isinstance(spec.target, HelmTarget)]
     if not others:
         return new
     if not any(spec.name.startswith(_PREREQUISITE_PREFIXES) for spec in others):
@@ -114,5 +114,4 @@ def _can_apply_objects(view: View, now: Moment) -> bool:
 
 def _needs_controller(spec: ObjectSpec) -> bool:
     """Return whether an object is not applied by a disconnected agent, which may have missed a newer change."""
-    is_pseudo_object = spec.name == MEMBERS_OBJECT_NAME or spec.name.startswith((DRAIN_PREFIX, RELEASE_PREFIX))
-    return is_pseudo_object or bool(get_object_policy(spec).owner)
+    return isinstance(spec.target, (EtcdMembership, NodeDrain, HelmTarget)) or bool(get_object_policy(spec).owner)

@@ -48,8 +48,8 @@ from fairlead_wire.protocol.assignment import (
     Subject,
 )
 from fairlead_wire.protocol.conditions import observe_condition
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
 from fairlead_wire.protocol.hook_logs import separate_hook_log
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.task import ProbeKind, TaskKind, TaskSpec, TaskState
 
 # Container creations and file writes that fail this often are reported as failed. They are still retried.
@@ -407,7 +407,7 @@ def _observe_etcd_members(view: View) -> Iterator[Observation]:
 
     An empty report retracts the list while the API server is stopped, because a restore changes all member IDs.
     """
-    state = view.objects.get(MEMBERS_OBJECT_NAME)
+    state = view.objects.get(EtcdMembership.name)
     if state is not None and state.payload:
         yield _build_observation(Subject.MEMBERS, "etcd", state.digest, TaskState.HEALTHY, state.payload)
     elif view.is_halted(APISERVER) and view.assignment.find_task(ETCD) is not None:

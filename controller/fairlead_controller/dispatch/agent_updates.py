@@ -10,8 +10,8 @@ from fairlead_controller.fleet_state.events import make_observation_event
 from fairlead_controller.model.event import Event
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.kubernetes.annotations import get_object_policy
-from fairlead_wire.kubernetes.helm_releases import is_helm_release
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.protocol.task import TaskState
 
 
@@ -113,7 +113,9 @@ def _find_plain_objects(assignment: Assignment) -> set[str]:
     return {
         spec.name
         for spec in assignment.objects
-        if not is_helm_release(spec.name) and get_object_policy(spec).owner and not get_object_policy(spec).is_awaited
+        if not isinstance(spec.target, HelmTarget)
+        and get_object_policy(spec).owner
+        and not get_object_policy(spec).is_awaited
     }
 
 

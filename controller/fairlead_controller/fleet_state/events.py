@@ -9,10 +9,10 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.display.state_phrases import phrase_state
-from fairlead_wire.kubernetes.helm_releases import KIND, is_helm_release
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.assignment import Observation, ObservationReason, Subject
 from fairlead_wire.protocol.conditions import BOOT_FIREWALL, CORDONED_NODES, INGRESS_COLLISIONS, TAINTS
+from fairlead_wire.protocol.object_targets import HelmTarget, decode_target
 from fairlead_wire.protocol.task import TaskState
 
 # The operation shows intermediate states live. The event log keeps only the states that users look up afterward.
@@ -91,8 +91,8 @@ def make_observation_event(
     is_unchanged = previous is not None and (previous.state, previous.hash) == (current.state, current.hash)
     if is_unchanged or current.state not in LOGGED_STATES:
         return None
-    if is_helm_release(current.name):
-        return _make_helm_release_event(node, cluster, current, cause_id)
+    if isinstance(target := decode_target(current.name), HelmTarget):
+        return _make_helm_release_event(node, cluster, target.key, current, cause_id)
     subject = _SUBJECT_NAMES.get(current.subject, "subject")
     state = current.state.word
     if current.subject is Subject.REMOVAL and current.state is TaskState.REMOVED:
@@ -105,13 +105,13 @@ def make_observation_event(
     return Event(f"{subject}-{state}", message, cluster, node, current.name, cause_id)
 
 
-def _make_helm_release_event(node: str, cluster: str, current: Observation, cause_id: int) -> Event | None:
+def _make_helm_release_event(node: str, cluster: str, key: str, current: Observation, cause_id: int) -> Event | None:
     """Return the event for the outcome of a change to a Helm release. Removing its pseudo-object changes no release."""
     if current.subject is not Subject.OBJECT or current.state is TaskState.REMOVED:
         return None
     phrase = "matches the spec" if current.state is TaskState.HEALTHY else phrase_state(current.state.word)
     detail = f": {shorten_excerpt(current.message).rstrip('.')}" if current.message else ""
-    message = f"Release {current.name.removeprefix(f'{KIND}/')} {phrase}{detail}."
+    message = f"Release {key} {phrase}{detail}."
     return Event(f"object-{current.state.word}", message, cluster, node, current.name, cause_id)
 
 

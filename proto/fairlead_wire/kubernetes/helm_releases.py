@@ -19,10 +19,10 @@ from weakref import WeakKeyDictionary
 
 from fairlead_wire.kubernetes.annotations import OWNER
 from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.object_targets import HelmTarget, decode_target
 from fairlead_wire.protocol.task import to_canonical_json
 
-KIND = "release"
-"""The first segment of the name of a release's pseudo-object."""
+KIND = HelmTarget.kind
 CHARTS = "charts"
 """The `OWNER` value of the pseudo-objects."""
 CHART_FILE_PREFIX, RELEASE_FILE_PREFIX = "chart:", "release:"
@@ -127,7 +127,8 @@ def build_helm_release_spec(request: HelmReleaseRequest) -> ObjectSpec:
     """Return the pseudo-object that makes control plane agents maintain a release."""
     release = request.release
     manifest = to_canonical_json({"metadata": {"annotations": {OWNER: CHARTS}}, **asdict(request)})
-    return ObjectSpec.from_manifest(f"{KIND}/{release.key}", f"{RUN_SECRETS_PATH}/{release.run_secret_name}", manifest)
+    path = f"{RUN_SECRETS_PATH}/{release.run_secret_name}"
+    return ObjectSpec.from_manifest(HelmTarget(release.key).name, path, manifest)
 
 
 def build_restore_mark(release: HelmRelease) -> dict[str, Any]:
@@ -138,7 +139,7 @@ def build_restore_mark(release: HelmRelease) -> dict[str, Any]:
 
 def is_helm_release(name: str) -> bool:
     """Return whether the name of an assigned object, or of its removal, is that of a release."""
-    return name.startswith(f"{KIND}/")
+    return isinstance(decode_target(name), HelmTarget)
 
 
 def parse_request(manifest: str) -> HelmReleaseRequest:

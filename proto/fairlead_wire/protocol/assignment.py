@@ -14,6 +14,7 @@ from operator import attrgetter, is_
 from typing import Any, Protocol, TypeVar
 
 from fairlead_wire.protocol.actions import Action
+from fairlead_wire.protocol.object_targets import ObjectTarget, PatchedObject, decode_target
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import (
     Footprint,
@@ -27,8 +28,7 @@ from fairlead_wire.protocol.task import (
 CONNECTIVITY_CHECK_PORT = 7074
 """The port in the pod network on which each agent accepts the connectivity checks of other agents."""
 
-PATCH_PREFIX = "patch/"
-"""Objects whose names have this prefix are owned by others and only patched, such as the kubelet's Node."""
+PATCH_PREFIX = f"{PatchedObject.kind}/"
 
 
 class RemovalKind(StrEnum):
@@ -136,7 +136,7 @@ class CertificateSpec:
 
 @dataclass(frozen=True)
 class ObjectSpec:
-    """A Kubernetes object that the agent maintains with server-side apply.
+    """A Kubernetes object that the agent maintains, or a pseudo-object. The type of `target` distinguishes them.
 
     `path` is its URL path and `manifest` is canonical JSON. A change of `digest` applies the object again, even if the
     manifest is the same.
@@ -156,6 +156,16 @@ class ObjectSpec:
     def key(self) -> str:
         """The key of this Kubernetes object in a node's desired state: "object/NAME"."""
         return f"object/{self.name}"
+
+    @cached_property
+    def target(self) -> ObjectTarget:
+        """The Kubernetes object, drain, Helm release or etcd membership that this spec maintains."""
+        return decode_target(self.name)
+
+    @cached_property
+    def object_name(self) -> str:
+        """The name of the removal that undoes this spec. For a patch, it is the name of the patched object."""
+        return self.target.object_name if isinstance(self.target, PatchedObject) else self.name
 
 
 @dataclass(frozen=True)
@@ -208,12 +218,17 @@ class Removal:
         """The key of this removal request in a node's desired state: "removal/KIND/NAME"."""
         return f"removal/{self.kind}/{self.name}"
 
+    @cached_property
+    def target(self) -> ObjectTarget | None:
+        """The target of the object that is removed, or None for the removal of a container or of the host's traces."""
+        return decode_target(self.name) if self.kind is RemovalKind.OBJECT else None
+
     @property
     def object_names(self) -> tuple[str, ...]:
         """The names of the object specs that this removal undoes. Deleting a Node also undoes its patch."""
         if self.kind is not RemovalKind.OBJECT:
             return ()
-        return (self.name, f"{PATCH_PREFIX}{self.name}") if self.name.startswith("node/") else (self.name,)
+        return (self.name, PatchedObject(self.name).name) if self.name.startswith("node/") else (self.name,)
 
 
 @dataclass(frozen=True)

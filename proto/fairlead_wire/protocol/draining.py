@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.task import to_canonical_json
 
-KIND = "drain"
-"""The name prefix of drain objects. They are not real Kubernetes objects."""
+KIND = NodeDrain.kind
 MAX_LISTED_PODS = 3
 """The maximum number of pods that a message names."""
 
@@ -35,7 +35,7 @@ class PodLeft:
 
 def build_drain_name(node: str) -> str:
     """Return the name under which the request to drain a Node is assigned to a control plane node's agent."""
-    return f"{KIND}/node/{node}"
+    return NodeDrain(node).name
 
 
 def build_drain_spec(node: str, occasion: str) -> ObjectSpec:
@@ -43,9 +43,8 @@ def build_drain_spec(node: str, occasion: str) -> ObjectSpec:
 
     `occasion` distinguishes this drain from an earlier, completed drain of the same Node.
     """
-    return ObjectSpec.from_manifest(
-        build_drain_name(node), f"/{build_drain_name(node)}", to_canonical_json({"occasion": occasion})
-    )
+    name = NodeDrain(node).name
+    return ObjectSpec.from_manifest(name, f"/{name}", to_canonical_json({"occasion": occasion}))
 
 
 def parse_node_name(path: str) -> str:

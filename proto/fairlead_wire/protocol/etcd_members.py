@@ -11,10 +11,10 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 
 from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.task import to_canonical_json
 
-MEMBERS_OBJECT_NAME = "etcd/members"
-"""The name of the object that makes control plane agents manage etcd membership. It is not a real Kubernetes object."""
+MEMBERS_OBJECT_NAME = EtcdMembership.name
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ def encode_change(change: MembershipChange) -> ObjectSpec:
     It also requests the member list, even without a change.
     """
     request = {name: value for name, value in asdict(change).items() if value}
-    return ObjectSpec.from_manifest(MEMBERS_OBJECT_NAME, "", to_canonical_json(request))
+    return ObjectSpec.from_manifest(EtcdMembership.name, "", to_canonical_json(request))
 
 
 def decode_change(spec: ObjectSpec) -> MembershipChange:

@@ -19,7 +19,8 @@ from fairlead_agent.machine.view import Moment, PersistentState, View, is_up
 from fairlead_agent.runtime.port import Container, ContainerStatus
 from fairlead_wire.protocol.assignment import RemovalKind
 from fairlead_wire.protocol.conditions import ADMISSION
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, decode_change
+from fairlead_wire.protocol.etcd_members import decode_change
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.pod_runtimes import POD_CONTAINER_LABELS, RUNTIME_COMPONENTS
 
 ETCD, APISERVER = "etcd", "kube-apiserver"
@@ -128,7 +129,7 @@ def clear_former_member(view: View, now: Moment, previous_generation: int) -> Vi
 
 def _is_membership_changing(view: View, now: Moment) -> bool:
     """Return whether a restore, a requested removal or a recent assignment may explain a missing etcd member."""
-    changes = (decode_change(spec) for spec in view.assignment.objects if spec.name == MEMBERS_OBJECT_NAME)
+    changes = (decode_change(spec) for spec in view.assignment.objects if isinstance(spec.target, EtcdMembership))
     is_recent = now.monotonic < view.assigned_at + MEMBER_CHANGE_SECONDS
     return is_recent or bool(view.assignment.stopped) or any(change.leave for change in changes)
 

@@ -20,6 +20,7 @@ from fairlead_controller.plan.rolling_tables import get_phase
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import CertificateSpec, ObjectSpec
 from fairlead_wire.protocol.facts import Capability, Facts
+from fairlead_wire.protocol.object_targets import PatchedObject
 from fairlead_wire.protocol.task import TaskSpec, Variable, compute_digest, to_canonical_json
 
 STAMP_VARIABLE = "FAIRLEAD_KEY_VERSIONS"
@@ -120,7 +121,7 @@ def build_trust_patches(cluster: Cluster, pki: ClusterPki) -> tuple[ObjectSpec, 
         return ()
     phase = cluster.rolling.phase if cluster.rolling and cluster.rolling.rotation.keys else ""
     manifest = {"metadata": {"annotations": {STAMP_ANNOTATION: _digest([phase, *data.values()])}}, "data": data}
-    name = f"patch/configmap/kube-system/{_AUTHENTICATION_CONFIG_MAP}"
+    name = PatchedObject(f"configmap/kube-system/{_AUTHENTICATION_CONFIG_MAP}").name
     path = f"/api/v1/namespaces/kube-system/configmaps/{_AUTHENTICATION_CONFIG_MAP}"
     return (ObjectSpec.from_manifest(name, path, to_canonical_json(manifest)),)
 

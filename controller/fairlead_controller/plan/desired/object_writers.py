@@ -21,7 +21,7 @@ from fairlead_controller.model.node import Claim, NodeRole
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import is_removed
-from fairlead_wire.protocol.assignment import PATCH_PREFIX, Assignment, ObjectSpec, Removal, RemovalKind
+from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, RemovalKind
 from fairlead_wire.protocol.task import compute_digest
 
 _EMPTY_ASSIGNMENT = Assignment()
@@ -85,7 +85,7 @@ def find_handover(state: ClusterState, desired: Mapping[str, Assignment]) -> Ass
     has_new_writer = any(not state.assignments.get(node_id, _EMPTY_ASSIGNMENT).objects for node_id in writers)
     if not has_new_writer:
         return _EMPTY_ASSIGNMENT
-    desired_names = {spec.name.removeprefix(PATCH_PREFIX) for item in writers.values() for spec in item.objects}
+    desired_names = {spec.object_name for item in writers.values() for spec in item.objects}
     specs, removals = _index_current_writes(state)
     return Assignment(
         objects=tuple(spec for name, spec in specs.items() if name not in desired_names and name not in removals),
@@ -99,7 +99,7 @@ def _index_current_writes(state: ClusterState) -> tuple[dict[str, ObjectSpec], d
     removals: dict[str, Removal] = {}
     for node_id in _list_apiserver_nodes(state):
         assignment = state.assignments[node_id]
-        specs |= {spec.name.removeprefix(PATCH_PREFIX): spec for spec in assignment.objects}
+        specs |= {spec.object_name: spec for spec in assignment.objects}
         removals |= {removal.name: removal for removal in assignment.removals if removal.kind is RemovalKind.OBJECT}
     return specs, removals
 

@@ -1,11 +1,7 @@
 """The Kubernetes objects that Fairlead manages. Each control plane agent applies all of them to its API server.
 
-Names are "kind/namespace/name" or "kind/name". Objects use forced server-side apply with field manager `fairlead`. Two
-name prefixes are special:
-
-- "patch/" is a merge patch of an object that something else creates, such as the kubelet's Node. It never creates
-  the object, so a 404 means "not yet".
-- "drain/" is not a Kubernetes object. While it is assigned, the Node is kept cordoned and drained.
+Objects use forced server-side apply with field manager `fairlead`. A `PatchedObject` is never created, so a 404 means
+"not yet".
 """
 
 from __future__ import annotations
@@ -39,7 +35,8 @@ from fairlead_controller.plan.k8s_objects import (
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS, ManagedKeys
 from fairlead_wire.protocol import draining
-from fairlead_wire.protocol.assignment import PATCH_PREFIX, Assignment, ObjectSpec, Removal, RemovalKind
+from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Removal, RemovalKind
+from fairlead_wire.protocol.object_targets import NodeDrain, PatchedObject
 from fairlead_wire.protocol.task import to_canonical_json
 
 _CLUSTER_RESOURCES = {
@@ -104,18 +101,18 @@ def iter_core_objects(assignment: Assignment) -> Iterator[ObjectSpec]:
 
 def is_drain(spec: ObjectSpec) -> bool:
     """Return whether an object spec is a drain request."""
-    return spec.name.startswith(f"{draining.KIND}/")
+    return isinstance(spec.target, NodeDrain)
 
 
 def is_exempt_from_removal(spec: ObjectSpec, desired_names: Collection[str]) -> bool:
     """Return whether a Kubernetes object that is no longer desired is left in place instead of being pruned.
 
-    Objects with user data are retained, and a Node that has left is not uncordoned. `desired_names` do not have
-    `PATCH_PREFIX`.
+    Objects with user data are retained, and a Node that has left is not uncordoned. `desired_names` has the
+    `object_name` of each desired object.
     """
-    return get_object_policy(spec).keep_on_removal or (
-        is_drain(spec) and spec.name.removeprefix(f"{draining.KIND}/") not in desired_names
-    )
+    if isinstance(spec.target, NodeDrain):
+        return f"node/{spec.target.node}" not in desired_names
+    return get_object_policy(spec).keep_on_removal
 
 
 def build_object_removal(spec: ObjectSpec, revision: int) -> Removal:
@@ -123,7 +120,7 @@ def build_object_removal(spec: ObjectSpec, revision: int) -> Removal:
 
     The hash is the requesting revision, so an object that is recreated and removed again gets a distinct removal.
     """
-    name = spec.name.removeprefix(PATCH_PREFIX)
+    name = spec.object_name
     return Removal(RemovalKind.OBJECT, name, f"r{revision}", f"{name} is no longer wanted", path=spec.path)
 
 
@@ -202,7 +199,7 @@ def _build_node_patch(node: NodeContext, runtimes: tuple[str, ...]) -> ObjectSpe
         metadata["annotations"] = {MANAGED_KEYS: keys.to_annotation()}
     manifest = {"metadata": metadata, "spec": spec}
     return ObjectSpec.from_manifest(
-        f"{PATCH_PREFIX}node/{node.name}", f"/api/v1/nodes/{node.name}", to_canonical_json(manifest)
+        PatchedObject(f"node/{node.name}").name, f"/api/v1/nodes/{node.name}", to_canonical_json(manifest)
     )
 
 

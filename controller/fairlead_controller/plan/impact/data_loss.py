@@ -12,10 +12,11 @@ from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster
 from fairlead_controller.plan.rollout.pruning import find_cascading_parent, list_cascading_objects
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
-from fairlead_wire.kubernetes.helm_releases import get_helm_release, is_helm_release
+from fairlead_wire.kubernetes.helm_releases import get_helm_release
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
 from fairlead_wire.kubernetes.prune_rules import PRUNE, allows_data_deletion, deletes_claims, describe_data
 from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.object_targets import HelmTarget
 
 _POD_SPECS = (("spec",), ("spec", "template", "spec"), ("spec", "jobTemplate", "spec", "template", "spec"))
 
@@ -70,7 +71,7 @@ def _find_unsafe_deletions_on_node(node_diff: NodeDiff) -> Iterator[str]:
     """Yield a message for each unsafe prune or StatefulSet scale-down that one control plane node would perform."""
     containers = list_cascading_objects(node_diff.objects_to_prune)
     for spec in node_diff.desired.objects:
-        is_uninstalled = is_helm_release(spec.name) and get_helm_release(spec).is_removal
+        is_uninstalled = isinstance(spec.target, HelmTarget) and get_helm_release(spec).is_removal
         if containers and not is_uninstalled and (container := find_cascading_parent(spec, containers)):
             yield (
                 f"{spec.name} would be deleted together with {container} (remove it from the manifests too, or "

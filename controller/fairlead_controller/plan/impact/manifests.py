@@ -15,8 +15,8 @@ from fairlead_controller.plan.desired.addons.manifests import list_manifest_file
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import CRD_KIND, Document
 from fairlead_wire.kubernetes.crd_changes import describe_lost_fields, is_crd, list_lost_fields
-from fairlead_wire.kubernetes.helm_releases import KIND
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.object_targets import HelmTarget
 
 CRDS = "customresourcedefinitions"
 _RELEASES = "helmreleases"
@@ -59,7 +59,7 @@ def _find_release_conflicts(
             f"Helm has a release {entry.key}, and the chart of that name in spec.manifests overwrites its objects, "
             f"including passwords. {remedy} Do not run `helm uninstall`, which would delete the objects and their data."
         )
-        yield Impact(ImpactKind.RELEASE_CONFLICT, f"{KIND}/{entry.key}", message)
+        yield Impact(ImpactKind.RELEASE_CONFLICT, HelmTarget(entry.key).name, message)
 
 
 def list_crd_changes(old: Cluster, new: Cluster) -> list[CrdChange]:

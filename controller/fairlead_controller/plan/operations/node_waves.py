@@ -23,7 +23,7 @@ from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.rollout.custom_cni import describe_cni_wait
 from fairlead_controller.plan.rollout.draining import check_drain
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff, sort_for_replacement
-from fairlead_wire.protocol.draining import build_drain_name
+from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.slowness import extend_timeout
 
 RETURN_TIMEOUT_SECONDS = 20 * 60
@@ -146,7 +146,7 @@ def _has_drain_request(state: ClusterState, node: NodeDiff) -> bool:
     While none is reachable, as after a restart of the controller, nothing shows that the Node was uncordoned.
     """
     names = _list_names_on_drainers(state)
-    return not names or any(build_drain_name(node.node.name) in drainer_names for drainer_names in names)
+    return not names or any(NodeDrain(node.node.name).name in drainer_names for drainer_names in names)
 
 
 @cache_per_instance

@@ -23,7 +23,7 @@ from fairlead_controller.plan.rolling_tables import Awaited
 from fairlead_controller.plan.rollout.custom_cni import awaits_cni
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_controller.plan.rollout.prefetch import describe_image_waits
-from fairlead_wire.kubernetes.helm_releases import is_helm_release
+from fairlead_wire.protocol.object_targets import HelmTarget
 
 
 def describe_phases(state: ClusterState) -> tuple[PhaseProgress, ...]:
@@ -104,7 +104,7 @@ def _has_applied_configuration(state: ClusterState, node: NodeDiff) -> bool:
     """Return whether a node needs no move, has written its files and has applied its objects, except Helm releases."""
     observed = state.get_observations(node.node.id)
     objects = iter_core_objects(node.current) if awaits_cni(state) else node.current.objects
-    awaited = (spec for spec in objects if spec.path and not is_helm_release(spec.name))
+    awaited = (spec for spec in objects if spec.path and not isinstance(spec.target, HelmTarget))
     are_objects_applied = all(get_object_status(observed, spec).is_settled for spec in awaited)
     return node.is_converged and are_objects_applied and not count_unwritten_files(observed, node.current)
 

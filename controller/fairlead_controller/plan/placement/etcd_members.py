@@ -35,13 +35,13 @@ from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, f
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_wire.protocol.assignment import Assignment, Subject
 from fairlead_wire.protocol.etcd_members import (
-    MEMBERS_OBJECT_NAME,
     NO_CHANGE,
     Member,
     MembershipChange,
     decode_change,
     decode_members,
 )
+from fairlead_wire.protocol.object_targets import EtcdMembership
 
 _DATA_LOSS_MESSAGES = ("has already been bootstrapped", "is out of range [lastIndex(0)]")
 """Errors that etcd logs when a member has lost the data that its peers expect it to have."""
@@ -216,7 +216,7 @@ def _read_reported_members(state: ClusterState) -> tuple[tuple[Member, ...], Mem
         spec
         for id in member_ids
         for spec in state.assignments.get(id, Assignment()).objects
-        if spec.name == MEMBERS_OBJECT_NAME
+        if isinstance(spec.target, EtcdMembership)
     )
     members = decode_members(reports[reporter_id].message) if reporter_id else ()
     requested_change = next(map(decode_change, requests), NO_CHANGE)

@@ -10,14 +10,12 @@ from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import NodeRecovery, NodeRole
-from fairlead_controller.plan.desired import objects
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_wire.kubernetes.annotations import get_object_policy
-from fairlead_wire.kubernetes.helm_releases import is_helm_release
 from fairlead_wire.protocol.actions import ActionKind
-from fairlead_wire.protocol.assignment import PATCH_PREFIX
+from fairlead_wire.protocol.object_targets import HelmTarget, NodeDrain
 
 
 def list_removals(state: ClusterState, reported: Set[str], witnesses: Set[str]) -> tuple[str, ...]:
@@ -70,10 +68,9 @@ def _list_object_losses(node_diff: NodeDiff) -> Iterator[str]:
     """
     desired = {spec.name: spec.manifest for spec in node_diff.desired.objects}
     for spec in node_diff.current.objects:
-        if spec.name not in desired and spec.path and not objects.is_drain(spec):
-            verb = (
-                "stop managing" if get_object_policy(spec).keep_on_removal or is_helm_release(spec.name) else "remove"
-            )
-            yield f"{verb} {spec.name.removeprefix(PATCH_PREFIX)}"
+        if spec.name not in desired and spec.path and not isinstance(spec.target, NodeDrain):
+            is_kept = get_object_policy(spec).keep_on_removal or isinstance(spec.target, HelmTarget)
+            verb = "stop managing" if is_kept else "remove"
+            yield f"{verb} {spec.object_name}"
         elif get_object_policy(spec).owner and desired.get(spec.name) != spec.manifest:
             yield f"overwrite {spec.name}"

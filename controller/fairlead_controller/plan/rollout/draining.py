@@ -13,7 +13,6 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.observations import get_object_status
 from fairlead_controller.plan.rollout.node_diff import ClusterDiff, NodeRemoval
-from fairlead_wire.protocol.draining import build_drain_name
 
 
 @dataclass(frozen=True)
@@ -58,7 +57,7 @@ def find_pending_drain(state: ClusterState, cluster_diff: ClusterDiff, removal: 
 
 def check_drain(state: ClusterState, cluster_diff: ClusterDiff, node: Node) -> PendingDrain | None:
     """Return a node's unfinished drain, or None if it has no pods left or no drain is requested."""
-    requests = cluster_diff.drain_requests.get(build_drain_name(node.name), ())
+    requests = cluster_diff.drain_requests.get(node.name, ())
     statuses = [get_object_status(state.get_observations(drainer.node.id), spec) for drainer, spec in requests]
     if not statuses or any(status.is_settled for status in statuses):
         return None

@@ -28,8 +28,8 @@ from fairlead_controller.plan.rollout.node_diff import (
     compute_cluster_diff,
     get_component_rank,
 )
-from fairlead_wire.kubernetes.helm_releases import is_helm_release
 from fairlead_wire.protocol.assignment import Assignment, Removal, RemovalKind
+from fairlead_wire.protocol.object_targets import HelmTarget
 
 HOST_COMPONENT = "host"
 """The pseudo-component of the move that undoes the agent's changes to its host."""
@@ -97,7 +97,8 @@ def _describe_hidden_changes(node_diff: NodeDiff) -> Iterator[str]:
     before = {removal.key for removal in node_diff.current.removals}
     after = node_diff.reconfigured_assignment.removals
     # The removal of a release's pseudo-object deletes only the agents' own record.
-    yield from (f"- remove {item.name}" for item in after if item.key not in before and not is_helm_release(item.name))
+    visible = (item for item in after if not isinstance(item.target, HelmTarget))
+    yield from (f"- remove {item.name}" for item in visible if item.key not in before)
     digests = {(spec.name, spec.manifest): spec.digest for spec in node_diff.current.objects}
     if any(digests.get((spec.name, spec.manifest), spec.digest) != spec.digest for spec in node_diff.desired.objects):
         yield "all Kubernetes objects are reapplied, because the set of control plane nodes changes"

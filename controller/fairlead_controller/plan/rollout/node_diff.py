@@ -31,9 +31,7 @@ from fairlead_controller.plan.observations import is_removed
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.pruning import build_prune_request, explain_why_kept
 from fairlead_wire.kubernetes.annotations import get_object_policy
-from fairlead_wire.kubernetes.helm_releases import is_helm_release
 from fairlead_wire.protocol.assignment import (
-    PATCH_PREFIX,
     Assignment,
     CertificateSpec,
     FileSpec,
@@ -44,6 +42,7 @@ from fairlead_wire.protocol.assignment import (
 )
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.node_firewall import find_firewall_files
+from fairlead_wire.protocol.object_targets import HelmTarget, NodeDrain
 from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 from fairlead_wire.protocol.task import OnChange, TaskSpec
 from fairlead_wire.protocol.task_images import list_addon_images
@@ -203,7 +202,7 @@ class NodeDiff:
         names = {spec.name for spec in self.desired.objects}
         if not names:  # the node applies no objects, so it must not take them all for obsolete
             return ()
-        desired_names = {name.removeprefix(PATCH_PREFIX) for name in names}
+        desired_names = {spec.object_name for spec in self.desired.objects}
         obsolete = (spec for spec in self._previous_object_assignment.objects if spec.name not in names and spec.path)
         return tuple(spec for spec in obsolete if self._can_prune(spec, desired_names))
 
@@ -215,7 +214,7 @@ class NodeDiff:
         facts = self.node.facts
         if not facts.keeps_addons and get_object_policy(spec).owner:
             return False
-        if Capability.HELM not in facts.capabilities and is_helm_release(spec.name):
+        if Capability.HELM not in facts.capabilities and isinstance(spec.target, HelmTarget):
             return False
         return spec.path not in self.writers.moved_to_releases
 
@@ -231,7 +230,7 @@ class NodeDiff:
         Each remains until it is complete and no other writer can undo it.
         """
         revision = self.current.revision + 1
-        desired_names = {spec.name.removeprefix(PATCH_PREFIX) for spec in self.desired.objects}
+        desired_names = {spec.object_name for spec in self.desired.objects}
         requested = [
             removal
             for removal in self._previous_object_assignment.removals
@@ -304,11 +303,12 @@ class ClusterDiff:
 
     @cached_property
     def drain_requests(self) -> Mapping[str, list[tuple[NodeDiff, ObjectSpec]]]:
-        """The desired drain requests by object name, each with the node whose agent applies it."""
+        """The desired drain requests by node name, each with the node whose agent applies it."""
         requests: dict[str, list[tuple[NodeDiff, ObjectSpec]]] = {}
         for node_diff in self.staying:
-            for spec in filter(objects.is_drain, node_diff.desired.objects):
-                requests.setdefault(spec.name, []).append((node_diff, spec))
+            for spec in node_diff.desired.objects:
+                if isinstance(spec.target, NodeDrain):
+                    requests.setdefault(spec.target.node, []).append((node_diff, spec))
         return requests
 
 

@@ -13,9 +13,10 @@ from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus
 from fairlead_controller.plan.rolling_tables import awaits_approval
 from fairlead_controller.plan.rollout.helm_changes import list_changed_helm_releases
 from fairlead_wire.errors import Problem, Refused
-from fairlead_wire.kubernetes.helm_releases import Chart, HelmRelease, get_helm_release, is_helm_release
+from fairlead_wire.kubernetes.helm_releases import Chart, HelmRelease, get_helm_release
 from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.protocol.assignment import Assignment, ObservationReason
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.reasons import Reason
 
 HOOKS_NEXT_STEP = "Add `--chart-hooks run` to run these hooks, or `--chart-hooks skip` to omit them."
@@ -100,7 +101,7 @@ def _list_assigned_releases(state: ClusterState) -> list[HelmRelease]:
         for claim in state.fleet.list_claims(state.cluster.name)
         if claim.role is NodeRole.CONTROL_PLANE
         for spec in state.assignments.get(claim.node_id, Assignment()).objects
-        if is_helm_release(spec.name)
+        if isinstance(spec.target, HelmTarget)
     ]
 
 

@@ -9,7 +9,6 @@ from fairlead_controller.plan.impact.data_loss import find_unsafe_deletions
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.annotations import get_object_policy
-from fairlead_wire.protocol.assignment import PATCH_PREFIX
 
 
 def find_object_conflicts(state: ClusterState) -> Iterator[Problem]:
@@ -27,7 +26,7 @@ def find_object_conflicts(state: ClusterState) -> Iterator[Problem]:
     objects = next((node_diff.desired.objects for node_diff in staying if node_diff.desired.objects), ())
     owners: dict[str, str] = {}
     for spec in objects:
-        name = spec.name.removeprefix(PATCH_PREFIX)
+        name = spec.object_name
         owner = get_object_policy(spec).owner or "Fairlead"
         if (first_owner := owners.setdefault(name, owner)) != owner:
             message = (

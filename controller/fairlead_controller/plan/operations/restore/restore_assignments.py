@@ -31,7 +31,8 @@ from fairlead_controller.plan.rollout.schedule import assign_tasks
 from fairlead_wire.kubernetes import encryption
 from fairlead_wire.protocol.actions import LOOPBACK_FLAG, Action, ActionKind, EtcdDataParameters
 from fairlead_wire.protocol.assignment import Assignment, FileSpec
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, NO_CHANGE, encode_change
+from fairlead_wire.protocol.etcd_members import NO_CHANGE, encode_change
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.task import TaskSpec
 
 API_COMPONENTS = (APISERVER, CONTROLLER_MANAGER, SCHEDULER)
@@ -182,7 +183,9 @@ def _hold(state: ClusterState, phased: PhasedOperation, node: NodeState, stop: I
         added = [task.component for task in node.added_tasks]
         assignment, stopped = assign_tasks(node, added), {*stopped, *added}
     stopped = {*assignment.stopped, *stopped} & {task.component for task in assignment.tasks}
-    objects = (encode_change(NO_CHANGE) if spec.name == MEMBERS_OBJECT_NAME else spec for spec in assignment.objects)
+    objects = (
+        encode_change(NO_CHANGE) if isinstance(spec.target, EtcdMembership) else spec for spec in assignment.objects
+    )
     return replace(assignment, objects=tuple(objects), stopped=tuple(sorted(stopped)), actions=())
 
 

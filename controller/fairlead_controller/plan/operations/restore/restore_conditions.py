@@ -29,7 +29,7 @@ from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Assignment, ObservationReason, Subject
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.task import TaskState
 
 WAITING = "waiting"
@@ -144,7 +144,7 @@ def wait_for_apiservers(state: ClusterState, phased: PhasedOperation) -> Iterato
         yield from _wait_for_health(state, node, APISERVER)
         report = state.find_observation(node.id, Subject.MEMBERS, ETCD)
         for spec in _get_assignment(state, node).objects:
-            if spec.name == MEMBERS_OBJECT_NAME and (report is None or report.hash != spec.digest):
+            if isinstance(spec.target, EtcdMembership) and (report is None or report.hash != spec.digest):
                 yield _wait(node.name, ETCD, f"waiting for {node.name} to report the etcd members")
 
     return _wait_for_members(state, phased, wait_for_member)
