@@ -96,14 +96,15 @@ def _parse_line(line: str) -> tuple[_LineKind, str]:
 
 
 def _parse_json_line(line: str) -> tuple[_LineKind, str]:
-    """Return the kind and message of a JSON log line in the format of zap, which etcd uses."""
+    """Return the kind and message of a line that starts with "{". etcd writes such lines in the format of zap."""
     try:
         record = json.loads(line)
-        return _classify_level(str(record["level"])), _join_message_and_error(
-            str(record.get("msg", "")), str(record.get("error", ""))
-        )
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except (ValueError, RecursionError):
         return _LineKind.PLAIN, line
+    if "level" not in record:
+        return _LineKind.PLAIN, line
+    message = _join_message_and_error(str(record.get("msg", "")), str(record.get("error", "")))
+    return _classify_level(str(record["level"])), message
 
 
 def _classify_level(level: str) -> _LineKind:

@@ -229,3 +229,8 @@ def test_exit_reasons_differing_only_in_numbers_are_equal() -> None:
     reason = 'Loop (127.0.0.1:55953 -> :53) detected for zone ".", see https://coredns.io/plugins/loop#troubleshooting'
     assert is_same_reason(reason, reason.replace("55953", "40116"))
     assert not is_same_reason(reason, reason.replace("detected", "guessed"))
+
+
+@pytest.mark.parametrize("line", ['{"msg": "no level"}', "{broken", '{"a":' + "[" * 20_000], ids=lambda line: line[:8])
+def test_json_line_in_another_format_is_plain_text(line: str) -> None:
+    assert extract_exit_reason(line).startswith(line[:7])

@@ -147,3 +147,15 @@ def test_malformed_objects_are_skipped(manifest: str) -> None:
     assert (
         read_inventory(Assignment(objects=tuple(ObjectSpec.from_manifest(name, "", manifest) for name in names))) == {}
     )
+
+
+def test_programming_error_does_not_empty_the_inventory(monkeypatch: pytest.MonkeyPatch) -> None:
+    manifests = {
+        "patch/node/a": '{"metadata": {"labels": {"a": ""}}, "spec": {"podCIDR": "10.244.0.0/24"}}',
+        "endpointslice/kube-system/kube-dns-a": '{"endpoints": [{"addresses": ["192.0.2.1"]}]}',
+    }
+    assignment = Assignment(objects=tuple(ObjectSpec(name, "", manifest) for name, manifest in manifests.items()))
+    assert read_inventory(assignment)["a"].address == "192.0.2.1"
+    monkeypatch.setattr("fairlead_controller.plan.recovery.inventory.ListedNode", lambda: None)
+    with pytest.raises(TypeError):
+        read_inventory(assignment)
