@@ -1,6 +1,6 @@
 """Wires up all parts of the agent and runs them until it is stopped.
 
-The main loop and the background tasks run in one task group. A background task that fails is restarted by `supervise`,
+The main loop and the background tasks run in one task group. The supervisor restarts a background task that fails,
 and the others keep running. A failure of the main loop stops the agent, which Docker then restarts from the journal. A
 signal cancels all tasks and leaves the containers running. A background task can read the loop's view at any time, but
 changes it only through the loop.
@@ -14,7 +14,6 @@ import os
 import random
 import signal
 import time
-from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -112,7 +111,7 @@ from fairlead_agent.session.event_queue import EventQueue
 from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.session.session import HelloInfo, Outbox, SessionServices
-from fairlead_agent.supervisor import supervise, wait_for_first
+from fairlead_agent.supervisor import create_supervisor, wait_for_first
 from fairlead_agent.timeouts import extend_timeouts_while
 from fairlead_agent.upgrade.container_settings import find_container_id
 from fairlead_agent.upgrade.containers import AgentContainers
@@ -136,6 +135,7 @@ from fairlead_wire.protocol.docker_calls import RELAY_TARGET
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 from fairlead_wire.util.heap import limit_arenas
+from fairlead_wire.util.supervisor import Supervisor, Work
 
 _log = logging.getLogger("fairlead_agent")
 DEFAULT_STATE = "/var/lib/fairlead"
@@ -202,16 +202,17 @@ async def _run_services(config: AgentSettings) -> None:
         await exit_stack.enter_async_context(lock_state_directory(config.state))
         overload = OverloadMonitor(time.monotonic)
         exit_stack.enter_context(extend_timeouts_while(overload.is_overloaded))
-        agent = await _build_agent(config, exit_stack)
+        supervisor = create_supervisor()
+        agent = await _build_agent(config, exit_stack, supervisor)
         await agent.node_firewall.restore_after_boot()
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(supervise("overload monitor", partial(overload.run, agent.loop.report_overload)))
+            tasks.create_task(supervisor.run("overload monitor", partial(overload.run, agent.loop.report_overload)))
             tasks.create_task(agent.loop.run())
             for name, work in _list_background_tasks(agent, config).items():
-                tasks.create_task(supervise(name, work))
+                tasks.create_task(supervisor.run(name, work))
 
 
-def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Callable[[], Awaitable[None]]]:
+def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Work]:
     """Return the tasks that run next to the main loop, by their names in the log."""
     get_state = agent.loop.get_persistent_state
     metrics_repair = ContainerMetricsRepair(agent.containerd.docker)
@@ -270,7 +271,7 @@ class _Agent:
     apiserver: ApiCalls
 
 
-async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Agent:
+async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, supervisor: Supervisor) -> _Agent:
     """Create and connect all parts of the agent. Their cleanup is registered with `exit_stack`."""
     paths = HostPaths(config.host_root)
     journal = Journal(config.state)
@@ -392,6 +393,11 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
     objects = ObjectRouter(
         cluster, {"etcd": members, draining.KIND: drains, helm_releases.KIND: releases}, {draining.KIND: drains}
     )
+    usage_meter = UsageMeter(
+        paths,
+        lambda: _list_data_directories(policy, loop.get_persistent_state()),
+        list_failing_tasks=supervisor.list_failing_tasks,
+    )
     connection = ControllerConnection(
         enroller=Enroller(config.controller, store, read_facts, clock.random, book),
         renewer=IdentityRenewer(store, clock.wall, clock.random),
@@ -425,7 +431,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack) -> _Ag
                 prober=prober,
                 allowed=sources.allowed,
             ),
-            UsageMeter(paths, lambda: _list_data_directories(policy, loop.get_persistent_state())).read,
+            usage_meter.read,
         ),
         get_hello_info=collect_hello_info,
         random=clock.random,

@@ -1,41 +1,23 @@
-"""Restarts background tasks of the agent after unexpected errors, so that one failure does not stop the rest."""
+"""Runs concurrent work in the agent: supervised background tasks, and waits that race each other."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 
-from fairlead_wire.util.cancellation import is_cancelled
+from fairlead_wire.util.supervisor import Supervisor
 
-RESTART_DELAY_SECONDS = 15.0
 _log = logging.getLogger(__name__)
 
 
-async def supervise(
-    name: str,
-    work: Callable[[], Awaitable[None]],
-    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
-) -> None:
-    """Run a long-lived coroutine until canceled, and restart it after any exception.
+def create_supervisor() -> Supervisor:
+    """Create a supervisor that writes to the agent's log."""
+    return Supervisor(_log_restart)
 
-    The reconciliation of containers, mounts and files continues in the meantime. If the whole agent exited instead,
-    Docker would restart it into the same error and interrupt the work in progress each time.
-    """
-    while True:
-        try:
-            await work()
-        except asyncio.CancelledError:
-            if is_cancelled():
-                raise
-            _log.warning(
-                "background task '%s' was canceled unexpectedly, restarting in %.0f s", name, RESTART_DELAY_SECONDS
-            )
-        except Exception:
-            _log.exception(
-                "background task '%s' failed unexpectedly, restarting in %.0f s", name, RESTART_DELAY_SECONDS
-            )
-        await sleep(RESTART_DELAY_SECONDS)
+
+def _log_restart(name: str, error: BaseException) -> None:
+    _log.error("background task '%s' failed, restarting", name, exc_info=error)
 
 
 async def wait_for_first(*waits: Awaitable[None]) -> None:

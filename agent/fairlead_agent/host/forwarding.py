@@ -140,12 +140,7 @@ class ForwardingReconciler:
         while True:
             current_stamp = read_file_stamp(self._paths.resolve(SUBNET_FILE)), list_custom_cidrs(self._get_assignment())
             if current_stamp != previous_stamp or time() >= next_resync:
-                try:
-                    await self.reconcile()
-                except HostFailure as failure:
-                    _log.warning(
-                        "cannot update the forwarding rules, so pod traffic may be blocked on this node: %s", failure
-                    )
+                await self.reconcile()
                 previous_stamp = current_stamp
                 next_resync = time() + RESYNC_INTERVAL_SECONDS
             await asyncio.sleep(POLL_INTERVAL_SECONDS)

@@ -7,7 +7,6 @@ may have written to the directories since: a manual restore, or a root container
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import stat
 from collections.abc import Callable, Iterator
@@ -23,7 +22,6 @@ from fairlead_wire.protocol.task import TaskSpec
 RESYNC_INTERVAL_SECONDS = 5.0
 PRIVATE_MODE = 0o700
 _SEARCH_BITS = stat.S_IXGRP | stat.S_IXOTH
-_log = logging.getLogger(__name__)
 
 
 def list_non_root_tasks(state: PersistentState) -> Iterator[TaskSpec]:
@@ -53,10 +51,7 @@ class OwnershipReconciler:
         """Repair the ownership until canceled."""
         time = asyncio.get_running_loop().time
         while True:
-            try:
-                await self.repair()
-            except HostFailure as failure:
-                _log.warning("cannot set the owner of a component's files: %s", failure)
+            await self.repair()
             # Wake at the same ticks as the probes, so that an idle agent sleeps in between.
             await asyncio.sleep(RESYNC_INTERVAL_SECONDS - time() % RESYNC_INTERVAL_SECONDS)
 

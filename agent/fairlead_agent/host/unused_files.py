@@ -12,7 +12,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.ledger import EntryKind, Ledger
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_file
@@ -50,10 +49,7 @@ class UnusedFileCleaner:
         """Delete unused files periodically, forever."""
         while True:
             await asyncio.sleep(CHECK_INTERVAL_SECONDS)
-            try:
-                await self.delete_unused_files()
-            except (OSError, HostFailure) as failure:
-                _log.warning("cannot delete an unused component file: %s", failure)
+            await self.delete_unused_files()
 
     async def delete_unused_files(self) -> None:
         """Delete the files that are unused now. Raises `OSError` or `HostFailure`."""

@@ -13,6 +13,7 @@ from pathlib import Path
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.protocol.usage import Disk, Usage
+from fairlead_wire.util.failing_task import FailingTask
 
 SAMPLE_SECONDS = 0.5
 """The time that disks have to respond, and the shortest period over which CPU usage is measured."""
@@ -25,8 +26,13 @@ class UsageMeter:
     """
 
     def __init__(
-        self, paths: HostPaths, disk_paths: Callable[[], Mapping[str, str]], proc: Path = Path("/proc")
+        self,
+        paths: HostPaths,
+        disk_paths: Callable[[], Mapping[str, str]],
+        proc: Path = Path("/proc"),
+        list_failing_tasks: Callable[[], tuple[FailingTask, ...]] = tuple,
     ) -> None:
+        self._list_failing_tasks = list_failing_tasks
         self._paths = paths
         self._disk_paths = disk_paths
         self._proc = proc
@@ -46,7 +52,8 @@ class UsageMeter:
         busy = self._ticks[0] - previous_ticks[0]
         total = self._ticks[1] - previous_ticks[1]
         cpu_permille = min(max(round(1000 * busy / total), 0), 1000) if total > 0 else 0
-        return Usage(cpu_permille, memory, disks, agent_memory, round(time.process_time() * 1000))
+        cpu_ms = round(time.process_time() * 1000)
+        return Usage(cpu_permille, memory, disks, agent_memory, cpu_ms, self._list_failing_tasks())
 
     async def _measure_disks(self, seconds: float) -> tuple[Disk, ...]:
         """Return the usage of the disks that respond within `seconds`.

@@ -76,10 +76,7 @@ class ImageGarbageCollector:
     async def run(self) -> None:
         """Collect unused images periodically, forever."""
         while True:
-            try:
-                await self.collect()
-            except OSError as error:
-                _log.warning("image garbage collection failed: %s", error)
+            await self.collect()
             await asyncio.sleep(COLLECT_INTERVAL_SECONDS)
 
     async def collect(self) -> tuple[str, ...]:

@@ -49,10 +49,7 @@ class PodLoginReconciler:
     async def run(self) -> None:
         """Reconcile the kubelet's credentials periodically, forever."""
         while True:
-            try:
-                await self.reconcile()
-            except HostFailure as failure:
-                _log.warning("cannot write the registry credentials for pods: %s", failure)
+            await self.reconcile()
             await asyncio.sleep(RECONCILE_INTERVAL_SECONDS)
 
     async def reconcile(self) -> None:

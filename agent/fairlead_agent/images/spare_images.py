@@ -43,10 +43,7 @@ class SpareImageKeeper:
         now = asyncio.get_running_loop().time
         while True:
             announced = self.sources.current
-            try:
-                await self.sync()
-            except OSError as error:
-                _log.warning("cannot keep the images for a takeover: %s", error)
+            await self.sync()
             next_sync = now() + REFETCH_INTERVAL_SECONDS
             while now() < next_sync and self.sources.current is announced:  # noqa: ASYNC110
                 await asyncio.sleep(POLL_INTERVAL_SECONDS)

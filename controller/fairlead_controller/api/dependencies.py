@@ -14,6 +14,7 @@ from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.backups.status import ScheduleHistory
 from fairlead_controller.backups.storages import FleetBucket
+from fairlead_controller.concurrency.background import create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.concurrency.loop_lag import LoopLagMonitor
 from fairlead_controller.image_recovery.holder_images import HolderImages
@@ -41,6 +42,7 @@ from fairlead_controller.wiring.ports import (
     Relays,
     Sessions,
 )
+from fairlead_wire.util.supervisor import Supervisor
 
 
 def get_agent_image() -> str:
@@ -91,12 +93,21 @@ class ApiDependencies:
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus
     join_findings: JoinFindings = field(default_factory=JoinFindings)
+    supervisor: Supervisor = field(default_factory=create_supervisor)
+    """Restarts the controller's background tasks, and lists those that keep failing."""
 
     @cached_property
     def volumes(self) -> VolumeManager:
         """The background worker that runs volume backups, restores and moves."""
         deps = BackupDependencies(
-            self.store, self.feed, self.clock, self.sessions, self.instructions, self.relays, self.reconciler
+            self.store,
+            self.feed,
+            self.clock,
+            self.sessions,
+            self.instructions,
+            self.relays,
+            self.reconciler,
+            supervisor=self.supervisor,
         )
         return VolumeManager(deps, self.get_bucket)
 
@@ -123,4 +134,6 @@ class ApiDependencies:
     @cached_property
     def agent_upgrader(self) -> AgentUpgrader:
         """The background worker that runs the fleet's agent upgrade."""
-        return AgentUpgrader(self.store, self.feed, self.clock, self.sessions, self.instructions)
+        return AgentUpgrader(
+            self.store, self.feed, self.clock, self.sessions, self.instructions, supervisor=self.supervisor
+        )

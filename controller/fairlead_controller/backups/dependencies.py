@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from fairlead_controller.concurrency.background import create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.store.port import Store
@@ -18,6 +19,7 @@ from fairlead_controller.wiring.ports import (
     SnapshotStorage,
     SnapshotStorages,
 )
+from fairlead_wire.util.supervisor import Supervisor
 
 
 @dataclass(frozen=True)
@@ -32,6 +34,7 @@ class BackupDependencies:
     relays: Relays
     reconciler: Reconciler
     storages: SnapshotStorages | None = None
+    supervisor: Supervisor = field(default_factory=create_supervisor)
 
     async def get_storages(self) -> Mapping[CopyLocation, SnapshotStorage]:
         """Return the storages for copies off the nodes."""

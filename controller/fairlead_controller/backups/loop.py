@@ -39,7 +39,6 @@ from fairlead_wire.errors import FairleadError
 
 _log = structlog.get_logger(__name__)
 
-ROUND_RETRY_SECONDS = 10.0
 MIN_WAIT_SECONDS = 0.01
 MAX_WAIT_SECONDS = 3600.0
 """A deadline is a Unix time, so a correction of the clock can bring it closer."""
@@ -124,15 +123,9 @@ class BackupLoop:
 
     async def run(self) -> None:
         """Run a round on each request and at each deadline, until the cluster and all of its snapshots are gone."""
-        structlog.contextvars.clear_contextvars()  # this task runs longer than the request that started it
         while True:
             self._signal.clear()
-            try:
-                deadline = await self._run_round()
-            except Exception:
-                _log.exception("cannot check the backups", cluster=self._cluster)
-                await asyncio.sleep(ROUND_RETRY_SECONDS)
-                continue
+            deadline = await self._run_round()
             if deadline is None and not self._signal.is_set():
                 return
             await self._wait_until(deadline or inf)

@@ -9,8 +9,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-import structlog
-
 from fairlead_controller.backups.controller_space import ControllerSpace
 from fairlead_controller.backups.copies import SnapshotCopies
 from fairlead_controller.backups.creation import SnapshotCreator
@@ -45,8 +43,6 @@ from fairlead_wire.protocol.snapshots import parse_cluster_name
 from fairlead_wire.protocol.verification import SnapshotComparison
 from fairlead_wire.reasons import Reason
 
-_log = structlog.get_logger(__name__)
-
 MIN_CHECK_SECONDS, MAX_CHECK_SECONDS = 10.0, 300.0
 """All clusters are checked after any event, within these intervals. The first wait also lets the agents reconnect."""
 COPY_WAIT_SECONDS = 0.5
@@ -68,7 +64,7 @@ class SnapshotManager:
     """Runs one backup loop per cluster, and the snapshot requests of users. Implements `ports.Backups`."""
 
     def __init__(self, deps: BackupDependencies) -> None:
-        self._deps, self._background = deps, BackgroundTasks()
+        self._deps, self._background = deps, BackgroundTasks(deps.supervisor)
         self._records = records = SnapshotRecords(deps)
         self._copies, self._node_scanner = SnapshotCopies(deps, records), NodeScanner(deps, records)
         self._storage_scanner = StorageScanner(deps, records, self._background, self._wake_loop)
@@ -88,9 +84,9 @@ class SnapshotManager:
     async def start(self) -> None:
         """Start the schedules and the work for running upgrades, and look for snapshots in the storages."""
         self._storage_scanner.start_due_scans()
-        self._background.start(self._check_clusters_forever(), "check backups")
-        self._background.start(self._upgrade_worker.run(), "check upgrades")
-        self._background.start(self._space.measure_forever(), "measure the space for snapshots")
+        self._background.supervise("check backups", self._check_clusters_forever)
+        self._background.supervise("check upgrades", self._upgrade_worker.run)
+        self._background.supervise("measure the space for snapshots", self._space.measure_forever)
 
     async def close(self) -> None:
         """Stop all loops and their jobs."""
@@ -257,7 +253,7 @@ class SnapshotManager:
         if cluster not in self._loops:
             self._loops[cluster] = BackupLoop(cluster, self._services)
             if not self._is_closed:
-                self._background.start(self._run_loop(cluster), f"back up {cluster}")
+                self._background.supervise(f"back up cluster {cluster}", partial(self._run_loop, cluster))
         return self._loops[cluster]
 
     async def _run_loop(self, cluster: str) -> None:
@@ -290,12 +286,8 @@ class SnapshotManager:
                     await feed.wait_for_change("events", version)
             version = feed.get_version("events")
             self._storage_scanner.start_due_scans()
-            try:
-                await self._replica_scanner.start_due_scans()
-                clusters = await self._deps.store.read(_list_cluster_names)
-            except Exception:
-                _log.exception("cannot check the backups")
-                continue
+            await self._replica_scanner.start_due_scans()
+            clusters = await self._deps.store.read(_list_cluster_names)
             for cluster in sorted(clusters | self._loops.keys()):
                 self._wake_loop(cluster)
 

@@ -64,12 +64,7 @@ class UpgradeWorker:
         feed = self._deps.feed
         while True:
             version = feed.get_version("events")
-            try:
-                self._update_tasks(await self._deps.store.read(_list_steps))
-            except Exception:
-                _log.exception("cannot check the upgrades, will retry")
-                await asyncio.sleep(RETRY_SECONDS)
-                continue
+            self._update_tasks(await self._deps.store.read(_list_steps))
             await asyncio.sleep(MIN_CHECK_SECONDS)
             await feed.wait_for_change("events", version)
 
@@ -79,17 +74,17 @@ class UpgradeWorker:
         for step in steps:
             if step not in self._running:
                 name = f"{step.rolling.phase} of cluster {step.cluster}"
-                self._running[step] = self._services.background.start(self._run_step(step), name)
+                self._running[step] = self._services.background.start(self._run_step(step, name), name)
 
-    async def _run_step(self, step: UpgradeStep) -> None:
-        try:
+    async def _run_step(self, step: UpgradeStep, name: str) -> None:
+        async def compute_and_store() -> None:
             # The list of steps may have been read just before an earlier task stored its result.
             if step in await self._deps.store.read(_list_steps):
                 result = await self._compute_result(step)
                 await self._deps.store.write(partial(_store_result, step=step, result=result))
-        except Exception:
-            _log.exception("cannot store the result of an upgrade step, will retry", cluster=step.cluster)
-            await asyncio.sleep(RETRY_SECONDS)
+
+        try:
+            await self._deps.supervisor.run(name, compute_and_store)
         finally:
             # A canceled write may still commit. A resumed upgrade can also have the same step again.
             if self._running.get(step) is asyncio.current_task():

@@ -18,8 +18,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
-import structlog
-
 from fairlead.agent.v1 import fleet_trust_pb2
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.session import Session
@@ -36,7 +34,6 @@ from fairlead_controller.pki.fleet_trust import FleetTrust, FleetTrustCache
 from fairlead_controller.plan.rollout.fleet_ca import FleetMembers, advance_rotation, is_reissue_due, is_settled
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.ports import Clock
-from fairlead_wire.errors import FairleadError
 
 ROUND_SECONDS = 0.5
 IDLE_SECONDS = 5.0
@@ -48,7 +45,6 @@ _PHASE_MESSAGES = {
     FleetCaPhase.REISSUE: "Connected agents trust the new fleet CA. Agents and contexts now get certificates from it.",
     FleetCaPhase.AWAIT_DROP: "The fleet CA rotation is ready for the drop. Run `fairlead fleet rotate-ca --resume`.",
 }
-_log = structlog.get_logger(__name__)
 
 
 class FleetCaRotator:
@@ -65,10 +61,7 @@ class FleetCaRotator:
         """Run a round after each event, such as a new session, until canceled."""
         while True:
             version = self._feed.get_version("events")
-            try:
-                await self._run_round()
-            except FairleadError as error:
-                _log.error("cannot store the progress of the fleet CA rotation", error=error.message)
+            await self._run_round()
             await asyncio.sleep(ROUND_SECONDS)
             with suppress(TimeoutError):
                 async with asyncio.timeout(IDLE_SECONDS):

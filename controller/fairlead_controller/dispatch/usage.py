@@ -7,8 +7,12 @@ from collections.abc import Sequence
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_wire.protocol.usage import CONTAINERD, DOCKER, ETCD, Disk, Usage
+from fairlead_wire.util.failing_task import FailingTask
+from fairlead_wire.util.terminal_text import escape_controls
 
 HISTORY_MINUTES = 60
+MAX_FAILING_TASKS = 32
+MAX_NAME_CHARACTERS = 80
 _SAMPLE = struct.Struct("<dHQ")
 """Unix time, CPU permille and memory bytes. One hour of one node takes about 1 KiB."""
 
@@ -25,7 +29,7 @@ class UsageCache:
 
         The first report of each minute is kept for an hour.
         """
-        usage = self._newest[node_id] = _sanitize_usage(reported)
+        usage = self._newest[node_id] = _sanitize_usage(reported, now)
         samples = self._samples.get(node_id, b"")
         while samples and _get_last_sample_time(samples) > now:  # the clock was set back
             samples = samples[: -_SAMPLE.size]
@@ -57,7 +61,7 @@ def _get_last_sample_time(samples: bytes) -> float:
     return float(_SAMPLE.unpack(samples[-_SAMPLE.size :])[0])
 
 
-def _sanitize_usage(reported: session_pb2.Usage) -> Usage:
+def _sanitize_usage(reported: session_pb2.Usage, now: float) -> Usage:
     """Clamp the reported usage to valid ranges and keep one disk per known purpose.
 
     The purposes become metric labels, so an agent must not choose them freely.
@@ -75,4 +79,15 @@ def _sanitize_usage(reported: session_pb2.Usage) -> Usage:
         disks,
         max(reported.agent_memory_bytes, 0),
         max(reported.agent_cpu_ms, 0),
+        tuple(_sanitize_failing_task(task, now) for task in reported.failing_tasks[:MAX_FAILING_TASKS]),
+    )
+
+
+def _sanitize_failing_task(task: session_pb2.FailingTask, now: float) -> FailingTask:
+    """Limit the texts of a reported task, and replace a time in the future, which comes from a wrong clock."""
+    return FailingTask(
+        escape_controls(task.name[:MAX_NAME_CHARACTERS]),
+        max(task.failures, 0),
+        task.since if 0 < task.since < now else now,
+        escape_controls(task.error_type[:MAX_NAME_CHARACTERS]),
     )

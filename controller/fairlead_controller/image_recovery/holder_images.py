@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from importlib.metadata import version
 
-import structlog
-
 from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.fleet_state.copy_holders import CopyPlacement, read_copy_placement
 from fairlead_controller.model.cluster_state import Cluster
@@ -39,7 +37,6 @@ CHECK_INTERVAL_SECONDS = 60.0
 PULL_GRACE_SECONDS = 120.0
 FIND_TIMEOUT_SECONDS = 10.0
 Announce = Callable[[Mapping[str, tuple[str, ...]]], None]
-_log = structlog.get_logger(__name__)
 
 
 def list_spare_images(inventory: ImageInventory, clusters: Sequence[Cluster], platform: str) -> tuple[str, ...]:
@@ -83,10 +80,7 @@ class HolderImages:
         """Keep the lists current until canceled. `announce` receives the references by node ID."""
         while True:
             await asyncio.sleep(max(INTERVAL_SECONDS, PAUSE_FACTOR * self._read_seconds))
-            try:
-                await self.refresh(announce)
-            except FairleadError as error:
-                _log.warning("cannot choose the images for a takeover", error=error.message)
+            await self.refresh(announce)
 
     async def refresh(self, announce: Announce) -> None:
         """Announce the current lists, and check the holders if that is due. Raises `FairleadError`."""

@@ -10,30 +10,17 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-import structlog
-
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_wire.errors import FairleadError
-
-RETRY_SECONDS = 30.0
-_log = structlog.get_logger(__name__)
 
 
-async def record_images_forever(images: StoredImages, store: Store) -> None:
-    """Update the database at startup and after each change, until canceled."""
-    changed = asyncio.Event()
-    images.on_change(changed.set)
+async def record_images_forever(images: StoredImages, store: Store, changed: asyncio.Event) -> None:
+    """Update the database now and whenever `changed` is set, until canceled."""
     while True:
         changed.clear()
-        try:
-            await record_images(images, store)
-        except FairleadError as error:
-            _log.error("cannot list the fleet's images in the database", error=error.message, next_step=error.next_step)
-            await asyncio.sleep(RETRY_SECONDS)
-        else:
-            await changed.wait()
+        await record_images(images, store)
+        await changed.wait()
 
 
 async def record_images(images: StoredImages, store: Store) -> None:

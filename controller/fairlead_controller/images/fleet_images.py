@@ -31,7 +31,6 @@ from fairlead_controller.model.fleet_image import (
     TaggedImages,
     is_build,
 )
-from fairlead_wire.errors import FairleadError
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -232,14 +231,11 @@ class StoredImages:
         return await self._delete_unused(None)
 
     async def collect_garbage_forever(self) -> None:
-        """Delete unused blobs every hour until canceled. A failure is logged and retried an hour later."""
+        """Delete unused blobs every hour until canceled."""
         await asyncio.sleep(FIRST_COLLECTION_SECONDS)
         while True:
-            try:
-                if freed := await self.collect_garbage():
-                    _log.info("deleted unused image blobs", bytes=freed)
-            except FairleadError as error:
-                _log.error("cannot delete unused image blobs", error=error.message, next_step=error.next_step)
+            if freed := await self.collect_garbage():
+                _log.info("deleted unused image blobs", bytes=freed)
             await asyncio.sleep(GC_INTERVAL_SECONDS)
 
     async def _delete_unused(self, among: Iterable[str] | None) -> int:

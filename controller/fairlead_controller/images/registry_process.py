@@ -12,11 +12,10 @@ import asyncio
 import contextlib
 import http.client
 import os
-import random
 import ssl
 import sys
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,9 +24,9 @@ import structlog
 
 from fairlead_controller.images import exit_with_parent, registry_log
 from fairlead_controller.model.security.keys import BACKDATE_SECONDS
+from fairlead_wire.errors import Unreachable
 from fairlead_wire.images.registry_config import OPEN_REPOSITORY_ENV, RegistryFiles, build_registry_config
 from fairlead_wire.security.channels import Credentials
-from fairlead_wire.util.backoff import generate_delays
 from fairlead_wire.util.memory_file import get_descriptor_path, open_memory_files
 
 _log = structlog.get_logger(__name__)
@@ -37,8 +36,6 @@ START_TIMEOUT_SECONDS = 30.0
 STOP_TIMEOUT_SECONDS = 3.0
 POLL_INTERVAL_SECONDS = 0.1
 HANDSHAKE_TIMEOUT_SECONDS = 5.0
-# A process that ran this long did not fail at startup, so the restart backoff is reset.
-BACKOFF_RESET_SECONDS = 60.0
 # The registry's certificate is valid for a year (see `pki.fleet_ca`) and is renewed long before it expires.
 RENEW_AFTER_SECONDS = 90 * 24 * 3600.0
 CLOCK_CHECK_SECONDS = 30.0
@@ -87,26 +84,14 @@ class RegistryProcess:
         """Restart the registry with new credentials. The registry reads its certificates only at startup."""
         self._restart_due.set()
 
-    async def run(self, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
-        """Keep the registry running until canceled, and then stop it."""
-        restart_delays = generate_delays(random.random)
+    async def run(self) -> None:
+        """Run the registry until canceled, and then stop it. Raises `Unreachable` or `OSError` if it fails."""
         while True:
-            started_at = time.monotonic()
-            try:
-                reason = await self._run_once()
-            except OSError as error:
-                reason = f"{error.strerror or error}"
-            if self._restart_due.is_set():
-                _log.info("restarting the registry with a new certificate")
-                continue
-            if time.monotonic() - started_at > BACKOFF_RESET_SECONDS:
-                restart_delays = generate_delays(random.random)
-            delay = next(restart_delays)
-            _log.warning("registry exited, restarting", why=reason, again_in_seconds=round(delay, 1))
-            await sleep(delay)
+            await self._run_once()
+            _log.info("restarting the registry with a new certificate")
 
-    async def _run_once(self) -> str:
-        """Run the registry until it exits or needs a new certificate, and return the reason."""
+    async def _run_once(self) -> None:
+        """Run the registry until it needs a new certificate."""
         self._restart_due.clear()
         issued_at = time.time()
         credentials = self._config.credentials()
@@ -117,7 +102,11 @@ class RegistryProcess:
             waits = (exit_task, renewal_task, asyncio.create_task(self._restart_due.wait()))
             try:
                 await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-                return f"exit code {exit_task.result()}" if exit_task.done() else "certificate renewal"
+                if exit_task.done():
+                    raise Unreachable(
+                        f"The registry stopped with exit code {exit_task.result()}.",
+                        "Check the registry's preceding lines in the controller's log.",
+                    )
             finally:
                 for task in (readiness_task, *waits):
                     task.cancel()

@@ -9,6 +9,7 @@ from fairlead_controller.api.dependencies import ApiDependencies, get_agent_imag
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.backups.storages import FleetBucket
+from fairlead_controller.concurrency.background import create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.server import Dispatch
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
@@ -19,6 +20,7 @@ from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.store.port import Store
 from fairlead_controller.web.site import DashboardSite
 from fairlead_controller.wiring.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
+from fairlead_wire.util.supervisor import Supervisor
 
 
 @dataclass(frozen=True)
@@ -63,11 +65,13 @@ def build_subsystems(
     require_lease: Callable[[], None] | None = None,
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None,
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus,
+    supervisor: Supervisor | None = None,
 ) -> Subsystems:
     """Create and connect the agent dispatch, the reconciler, the backups, the API dependencies and the dashboard.
 
     Without `storages`, snapshots are not copied off the nodes.
     """
+    supervisor = supervisor or create_supervisor(clock.now)
     feed = ChangeFeed()
     dispatch = Dispatch.build(store, feed, clock, images)
     reconciler = ClusterReconciler(
@@ -78,10 +82,19 @@ def build_subsystems(
         observations=dispatch.observations,
         causes=dispatch.causes,
         instructions=dispatch.instructions,
+        supervisor=supervisor,
     )
     backups = SnapshotManager(
         BackupDependencies(
-            store, feed, clock, dispatch.sessions, dispatch.instructions, dispatch.relays, reconciler, storages
+            store,
+            feed,
+            clock,
+            dispatch.sessions,
+            dispatch.instructions,
+            dispatch.relays,
+            reconciler,
+            storages,
+            supervisor=supervisor,
         )
     )
     deps = ApiDependencies(
@@ -105,5 +118,6 @@ def build_subsystems(
         require_lease=require_lease,
         get_bucket=get_bucket,
         get_node_backups=get_node_backups,
+        supervisor=supervisor,
     )
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))

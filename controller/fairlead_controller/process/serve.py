@@ -6,21 +6,21 @@ because Docker would restart it after an exit.
 
 The check for a newer controller comes before the subsystems, so a replaced controller that finds its replacement sends
 no command. The listeners open after the subsystems have started, and everything stops in reverse order. A background
-task that fails is logged, but not restarted. Each task must therefore handle its own errors.
+task that fails is restarted by the supervisor.
 """
 
 from __future__ import annotations
 
 import asyncio
 import signal
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
-from typing import Any
 
 import structlog
 
 from fairlead_controller.api.actions.join_checks import JoinChecker
+from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.fleet_ca_rotator import FleetCaRotator
 from fairlead_controller.pki.server_certificate import ControllerCertificate
@@ -162,6 +162,7 @@ async def _run_leader(
             require_lease,
             files.storages.get_volume_bucket,
             get_node_backups=lambda: node_backups.get_status(),
+            supervisor=leadership.supervisor,
         )
         sessions = subsystems.dispatch.sessions
         node_backups: NodeBackups = NodeBackups(store, subsystems.dispatch, config, await store.read_backup_key())
@@ -188,38 +189,40 @@ async def _run_leader(
             subsystems, server_certificate.get_credentials, config.listen, enroll_port, fleet_port
         )
         stack.push_async_callback(listeners.stop)
+        tasks = BackgroundTasks(leadership.supervisor)
+        stack.push_async_callback(tasks.close)
         if config.web.port:
             host = config.web.host or choose_dashboard_host(endpoints.fleet or fleet, own_host)
             certificate = WebCertificate(config.web, host, store, clock)
             await certificate.load()
             subsystems.deps.listener_credentials.append(certificate.describe)
             subsystems.site.listen(config.listen, config.web.port, certificate)
-            _start_background_task(stack, "reload the dashboard certificate", certificate.reload_periodically())
+            tasks.supervise("reload the dashboard certificate", certificate.reload_periodically)
             _log.info("dashboard", url=subsystems.site.url)
         rotator = FleetCaRotator(store, subsystems.deps.feed, clock, subsystems.dispatch.sessions, trust)
-        _start_background_task(stack, "fleet CA rotation", rotator.run())
-        node_cleanup = delete_returned_nodes_forever(store, subsystems.deps.sessions, subsystems.deps.instructions)
-        _start_background_task(stack, "delete the Nodes of forgotten nodes", node_cleanup)
-        _start_background_task(stack, "check the nodes that join automatically", JoinChecker(subsystems.deps).run())
-        _start_background_task(stack, "periodic maintenance", run_maintenance_forever(store, store, clock))
-        _start_background_task(stack, "back up after changes", back_up_changes(store, config.data_dir, clock))
-        _start_background_task(stack, "back up to S3", s3_backups.run())
+        tasks.supervise("fleet CA rotation", rotator.run)
+        node_cleanup = partial(
+            delete_returned_nodes_forever, store, subsystems.deps.sessions, subsystems.deps.instructions
+        )
+        tasks.supervise("delete the Nodes of forgotten nodes", node_cleanup)
+        tasks.supervise("check the nodes that join automatically", JoinChecker(subsystems.deps).run)
+        tasks.supervise("periodic maintenance", partial(run_maintenance_forever, store, store, clock))
+        tasks.supervise("back up after changes", partial(back_up_changes, store, config.data_dir, clock))
+        tasks.supervise("back up to S3", s3_backups.run)
         for name, task in list_image_tasks(images, subsystems, leadership.has_standbys):
-            _start_background_task(stack, name, task)
-        _start_background_task(stack, "measure the event loop lag", subsystems.deps.loop_lag.run())
-        _start_background_task(stack, "release memory", trim_memory_forever(store))
+            tasks.supervise(name, task)
+        tasks.supervise("measure the event loop lag", subsystems.deps.loop_lag.run)
+        tasks.supervise("release memory", partial(trim_memory_forever, store))
         if leadership.has_standbys:
-            _start_background_task(stack, "monitor the database", _refresh_forever(leadership))
-            _start_background_task(
-                stack, "remember changes", _remember_changes_forever(leadership, subsystems.deps.feed)
-            )
-            _start_background_task(stack, "publish advertised addresses", advertised.publish_forever())
+            tasks.supervise("monitor the database", partial(_refresh_forever, leadership))
+            tasks.supervise("remember changes", partial(_remember_changes_forever, leadership, subsystems.deps.feed))
+            tasks.supervise("publish advertised addresses", advertised.publish_forever)
         else:
-            _start_background_task(stack, "back up to nodes", node_backups.run())
-            _start_background_task(stack, "detect a takeover", fencing.watch_holders(sessions))
+            tasks.supervise("back up to nodes", node_backups.run)
+            tasks.supervise("detect a takeover", partial(fencing.watch_holders, sessions))
         if config.registry is not None:
             registry = build_registry_process(config, config.registry, images, trust, endpoints, clock)
-            _start_background_task(stack, "registry", registry.run())
+            tasks.supervise("registry", registry.run)
         yield listeners
 
 
@@ -236,25 +239,3 @@ async def _refresh_forever(leadership: Leadership) -> None:
     while True:
         await asyncio.sleep(REPORT_INTERVAL_SECONDS)
         await leadership.refresh_replication()
-
-
-def _start_background_task(stack: AsyncExitStack, name: str, coroutine: Coroutine[Any, Any, None]) -> None:
-    """Run a coroutine as a background task until the exit stack is closed."""
-    task = asyncio.create_task(coroutine, name=name)
-    task.add_done_callback(_make_failure_logger(name))
-    stack.push_async_callback(_cancel_and_wait, task)
-
-
-async def _cancel_and_wait(task: asyncio.Task[None]) -> None:
-    task.cancel()
-    await asyncio.wait([task])
-
-
-def _make_failure_logger(name: str) -> Callable[[asyncio.Task[None]], None]:
-    """Return a done callback that logs the exception of a failed background task."""
-
-    def log_failure(task: asyncio.Task[None]) -> None:
-        if not task.cancelled() and (error := task.exception()) is not None:
-            _log.error("background task failed", task=name, exc_info=error)
-
-    return log_failure

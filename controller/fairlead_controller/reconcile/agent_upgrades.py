@@ -17,11 +17,9 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-import structlog
-
 from fairlead.agent.v1 import agent_upgrades_pb2 as pb
 from fairlead.agent.v1 import session_pb2
-from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks, create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.fleet_state.activities import read_activities
 from fairlead_controller.model.agent_upgrade import AgentBuild, AgentUpgrade, NodeState, NodeUpgrade, UpgradeState
@@ -34,6 +32,7 @@ from fairlead_controller.wiring.ports import Clock, Instructions, Sessions
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.protocol.slowness import extend_timeout
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.supervisor import Supervisor
 
 POLL_SECONDS = 1.0
 INSTRUCTION_TIMEOUT_SECONDS = 15.0
@@ -54,18 +53,25 @@ _NODE_EVENTS = {
     NodeState.FAILED: ("agent-not-upgraded", "Cannot upgrade the agent on {node} to {image}. {message}"),
     NodeState.ROLLED_BACK: ("agent-rolled-back", "Rolled back the agent on {node} from {image}. {message}"),
 }
-_log = structlog.get_logger(__name__)
 
 
 class AgentUpgrader:
     """Drives the stored agent upgrade until it has finished. Timeouts start again when the controller restarts."""
 
     def __init__(
-        self, store: Store, feed: ChangeFeed, clock: Clock, sessions: Sessions, instructions: Instructions
+        self,
+        store: Store,
+        feed: ChangeFeed,
+        clock: Clock,
+        sessions: Sessions,
+        instructions: Instructions,
+        *,
+        supervisor: Supervisor | None = None,
     ) -> None:
         self._store, self._feed, self._clock = store, feed, clock
         self._sessions, self._instructions = sessions, instructions
         self._background, self._lock = BackgroundTasks(), asyncio.Lock()
+        self._supervisor = supervisor or create_supervisor()
         self._changed_at = 0.0
         self._reported_at: dict[str, float] = {}
 
@@ -101,13 +107,11 @@ class AgentUpgrader:
     async def _run(self) -> None:
         async with self._lock:
             self._changed_at, self._reported_at = self._clock.now(), {}
-            while True:
-                try:
-                    if not await self._run_round():
-                        return
-                except FairleadError as error:
-                    _log.error("cannot store the progress of the agent upgrade", error=error.message)
-                await asyncio.sleep(POLL_SECONDS)
+            await self._supervisor.run("upgrade the agents", self._run_rounds)
+
+    async def _run_rounds(self) -> None:
+        while await self._run_round():  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS)
 
     async def _run_round(self) -> bool:
         """Instruct the current wave once, store the result, and return whether to continue."""

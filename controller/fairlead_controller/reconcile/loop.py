@@ -22,7 +22,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
@@ -63,12 +64,12 @@ from fairlead_controller.reconcile.round import RoundPlan, compute_round_progres
 from fairlead_controller.reconcile.round_storage import OutdatedError, RoundResult, write_round
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.ports import AheadAgent, Clock, Instructions, ObservationView, Sessions
+from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.assignment import Assignment
-from fairlead_wire.util.backoff import generate_delays
+from fairlead_wire.util.supervisor import Supervisor
 
 _SLOW_RECHECK_SECONDS = 30.0
 """No agent update starts a round when a node stops being slow or silent."""
-_log = structlog.get_logger(__name__)
 
 
 class MutableObservationView(ObservationView, Protocol):
@@ -133,6 +134,7 @@ class ClusterReconciler:
         observations: MutableObservationView,
         causes: CauseTracker,
         instructions: Instructions | None = None,
+        supervisor: Supervisor | None = None,
     ) -> None:
         self._store = store
         self._feed = feed
@@ -147,10 +149,11 @@ class ClusterReconciler:
         self._concern_histories: dict[str, ConcernHistory] = {}
         self._started_at = clock.now()
         self._signals: dict[str, WakeSignal] = {}
+        self._reported_failures: dict[str, str] = {}
         self._rate_limiter = RoundRateLimiter()
         # A round and a progress request take turns, so that the second reuses what the first has memoized.
         self._planning_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._background = BackgroundTasks()
+        self._background = BackgroundTasks(supervisor)
         self._wake_scheduler = WakeScheduler(clock.now, self.wake, self._background)
         self._prefetcher = ImagePrefetcher(instructions, self.wake, self._background) if instructions else None
         self._restore_inspector = RestoreInspector(store, instructions, self.wake, self._background)
@@ -184,7 +187,7 @@ class ClusterReconciler:
             self._rate_limiter.expedite(cluster)
         if cluster not in self._signals:
             self._signals[cluster] = WakeSignal()
-            self._background.start(self._run_cluster_loop(cluster, self._signals[cluster]), f"reconcile {cluster}")
+            self._background.supervise(f"reconcile cluster {cluster}", partial(self._run_cluster_loop, cluster))
         self._signals[cluster].set(cause_id)
 
     async def read_state(self, cluster: Cluster) -> ClusterState:
@@ -221,26 +224,19 @@ class ClusterReconciler:
             progress = await run_planner(state, compute_round_progress, state)
         return operation, self._step_timers.stamp_steps(cluster.name, progress.steps)
 
-    async def _run_cluster_loop(self, name: str, signal: WakeSignal) -> None:
-        """Reconcile a cluster each time its wake signal is set, until the cluster is deleted.
-
-        Failed rounds are retried with backoff.
-        """
-        structlog.contextvars.clear_contextvars()  # this task outlives the request that first woke it
-        retry_delays = _make_retry_delays(self._clock)
-        failure = ""
+    async def _run_cluster_loop(self, name: str) -> None:
+        """Reconcile a cluster each time its wake signal is set, until the cluster is deleted."""
+        signal = self._signals[name]
         while True:
             await signal.wait()
             try:
                 async with self._rate_limiter.take_turn(name):
                     exists = await self._run_round(name, signal.consume())
             except Exception as error:
-                failure = await self._report_failure(name, error, failure)
-                await asyncio.sleep(next(retry_delays))
-                signal.set(0)
-                continue
-            retry_delays = _make_retry_delays(self._clock)
-            failure = ""
+                signal.set(0)  # the restarted loop repeats the round
+                await self._report_failure(name, error)
+                raise
+            self._reported_failures.pop(name, None)
             if not exists and not signal.is_set:
                 del self._signals[name]
                 self._planning_locks.pop(name, None)
@@ -384,18 +380,15 @@ class ClusterReconciler:
         for other in [cluster for cluster in self._signals if cluster != name]:
             self.wake(other)
 
-    async def _report_failure(self, name: str, error: Exception, previous_message: str) -> str:
-        """Log a failed round and record an event, unless the failure is a repeat. Return the failure message."""
+    async def _report_failure(self, name: str, error: Exception) -> None:
+        """Record an event for a failed round, unless the failure is a repeat."""
         message = f"Reconciling cluster {name} failed and will be retried: {type(error).__name__}: {error}"[:500]
-        if message != previous_message:
-            _log.error("reconciliation failed", cluster=name, exc_info=error)
+        if message != self._reported_failures.get(name):
             event = Event("reconcile-failed", message, name)
-            try:
+            with suppress(FairleadError):  # the supervisor logs the round's error
                 await self._store.write(lambda repositories: repositories.events.append(event, self._clock.now()))
-            except Exception:
-                _log.exception("cannot write the failure to the event log", cluster=name)
-            self._feed.publish("events")
-        return message
+                self._reported_failures[name] = message
+                self._feed.publish("events")
 
 
 def _find_next_deadline(round_plan: RoundPlan, result: RoundResult, times: _RoundTimes) -> float:
@@ -429,8 +422,3 @@ def _read_planner_inputs(
     other_cluster_ids = {claim.node_id for claim in fleet.claims if claim.cluster != name}
     assignments = repositories.assignments.get_many(node.id for node in fleet.nodes if node.id not in other_cluster_ids)
     return fleet, read_cluster_pki(repositories, name), assignments
-
-
-def _make_retry_delays(clock: Clock) -> Iterator[float]:
-    """Return an iterator of jittered backoff delays in seconds."""
-    return generate_delays(lambda: int.from_bytes(clock.random_bytes(4)) / 2**32)

@@ -29,10 +29,7 @@ async def delete_returned_nodes_forever(store: Store, sessions: Sessions, instru
     """Delete the Nodes of forgotten nodes periodically until canceled."""
     while True:
         await asyncio.sleep(INTERVAL_SECONDS)
-        try:
-            await delete_returned_nodes(store, sessions.get_connected_ids(), instructions)
-        except FairleadError as error:
-            _log.warning("cannot read the forgotten nodes, will retry", error=error.message)
+        await delete_returned_nodes(store, sessions.get_connected_ids(), instructions)
 
 
 async def delete_returned_nodes(store: Store, connected: Collection[str], instructions: Instructions) -> None:

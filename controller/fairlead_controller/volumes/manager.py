@@ -23,12 +23,11 @@ These races shape the code:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
-from typing import Any
 from weakref import WeakValueDictionary
 
 import structlog
@@ -72,6 +71,7 @@ from fairlead_controller.volumes.rest_server import Grant
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.cancellation import is_cancelled, run_shielded
+from fairlead_wire.util.supervisor import Work
 
 ROUND_SECONDS, RETRY_SECONDS = 30.0, 3.0
 TOPIC = "volumes"
@@ -104,12 +104,12 @@ class VolumeManager:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._queue = VolumeQueue()
         self._cleaner = RepositoryCleaner(deps.store, self.lock_repository)
-        self._background = BackgroundTasks()
+        self._background = BackgroundTasks(deps.supervisor)
         self._is_closed = False
 
     def start(self) -> None:
         """Resume the stored operations, and start the schedules."""
-        self._background.start(self._run_rounds(), "schedule volume backups")
+        self._background.supervise("schedule volume backups", self._run_rounds)
 
     async def close(self) -> None:
         """Interrupt all operations. The next leader resumes them."""
@@ -288,10 +288,10 @@ class VolumeManager:
                         self.attempts.pop(item.id, None)
 
         if not self._is_closed:  # a commit continues while `close` waits
-            self._start_task(key, run_after_previous())
+            self._track_task(key, self._background.start(run_after_previous(), f"volumes: {key}"))
 
-    def _start_task(self, key: str, work: Coroutine[Any, Any, None]) -> None:
-        task = self._tasks[key] = self._background.start(work, f"volumes: {key}")
+    def _track_task(self, key: str, task: asyncio.Task[None]) -> None:
+        self._tasks[key] = task
         task.add_done_callback(lambda _: self._tasks.pop(key) if self._tasks.get(key) is task else None)
 
     async def _advance(self, group: Sequence[VolumeOperation]) -> None:
@@ -391,21 +391,24 @@ class VolumeManager:
 
     async def _run_rounds(self) -> None:
         while True:
-            try:
-                clusters = await self._deps.store.read(lambda stored: stored.clusters.all())
-                for name in self._listings.keys() - {cluster.name for cluster in clusters}:
-                    del self._listings[name]
-                    self._surveys.pop(name, None)
-                for cluster in clusters:
-                    if (key := f"cluster/{cluster.name}") not in self._tasks:
-                        self._start_task(key, self._run_round(cluster))
-                    if (key := f"survey/{cluster.name}") not in self._tasks:
-                        self._start_task(key, self._survey_disks(cluster))
-                if "cleanup" not in self._tasks:
-                    self._start_task("cleanup", self._clean_repositories())
-            except Exception:
-                _log.exception("cannot check the volume backups")
+            clusters = await self._deps.store.read(lambda stored: stored.clusters.all())
+            for name in self._listings.keys() - {cluster.name for cluster in clusters}:
+                del self._listings[name]
+                self._surveys.pop(name, None)
+            for name in (cluster.name for cluster in clusters):
+                self._ensure_task(f"back up the volumes of cluster {name}", partial(self._visit, name, self._run_round))
+                self._ensure_task(f"survey the disks of cluster {name}", partial(self._visit, name, self._survey_disks))
+            self._ensure_task("prune volume backups", self._clean_repositories)
             await asyncio.sleep(ROUND_SECONDS)
+
+    def _ensure_task(self, name: str, work: Work) -> None:
+        if name not in self._tasks:
+            self._track_task(name, self._background.supervise(name, work))
+
+    async def _visit(self, name: str, work: Callable[[Cluster], Awaitable[None]]) -> None:
+        """Run `work` on the current record of a cluster, which can change or disappear before a restart."""
+        if cluster := await self._deps.store.read(lambda stored: stored.clusters.get(name)):
+            await work(cluster)
 
     async def _run_round(self, cluster: Cluster) -> None:
         """Resume the operations that have no task, delete the obsolete records, and start the due backups."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fairlead_wire.util.failing_task import FailingTask
+
 DOCKER, ETCD, CONTAINERD = "docker", "etcd", "containerd"
 MAX_SPARE_IMAGE_DISK_USAGE = 0.80
 """The used fraction of Docker's disk from which an agent pulls no spare images.
@@ -26,7 +28,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """The CPU, memory and disk usage of a host and its agent."""
+    """The CPU, memory and disk usage of a host and its agent, and the agent's failing background tasks."""
 
     cpu_permille: int
     """The utilization of all CPUs since the previous reading, from 0 to 1000."""
@@ -38,3 +40,4 @@ class Usage:
     """The resident memory of the agent."""
     agent_cpu_ms: int
     """The CPU time that the agent has used since it started."""
+    failing_tasks: tuple[FailingTask, ...] = ()

@@ -213,7 +213,7 @@ def test_registry_exits_when_the_controller_stops_or_is_killed(running: Controll
 async def test_registry_is_restarted_after_it_exits(running: ControllerProcess, client: ssl.SSLContext) -> None:
     [child] = list_child_pids(running.pid)
     os.kill(child, signal.SIGKILL)
-    assert "exit code -9" in running.wait_for_log("registry exited, restarting")["why"]
+    assert "exit code -9" in running.wait_for_log("background task failed, restarting")["error"]
     running.wait_for_log("registry is ready")
     assert send_https_request(running.registry, client, "GET", "/v2/")[0] == 200
     assert (await list_images(running)).registry == running.registry
@@ -296,7 +296,7 @@ def test_registry_port_conflict_is_logged_and_controller_keeps_running(controlle
         controller.start()
         controller.wait_for_log("serving")
         assert "address already in use" in controller.wait_for_log("registry")["said"]
-        controller.wait_for_log("registry exited, restarting")
+        controller.wait_for_log("background task failed, restarting")
     controller.wait_for_log("registry is ready")
     assert controller.stop() == 0
 

@@ -10,10 +10,12 @@ import pytest
 
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_controller.backups import storages
+from fairlead_controller.pki.fleet_trust import read_trust
 from fairlead_controller.plan.status import node_backup_concerns
 from fairlead_controller.process import backup_restore, s3_backups, setup
 from fairlead_controller.process.takeover import fencing, node_backups, restore
 from fairlead_controller.process.takeover.state import read_state
+from fairlead_controller.store.errors import StorageFault
 from fairlead_testing.controller.restartable_controller import wait_until
 from fairlead_testing.controller.stored_backups import DirectoryBucket
 from fairlead_testing.controller.three_servers import SurvivorHost, ThreeServers
@@ -165,6 +167,27 @@ async def test_running_controller_stops_when_a_partition_ends(servers, monkeypat
 
     assert await asyncio.wait_for(servers.controllers[1], 60) == "127.0.0.2"
     await servers.wait_for_agents(2, 2)
+
+
+async def test_database_error_does_not_end_the_search_for_a_takeover(servers, monkeypatch):
+    await servers.agents[2].stop()
+    await servers.stop_controller(1)
+    await servers.start_controller(1)
+    monkeypatch.setattr(restore, "query_controllers", lambda *_: asyncio.sleep(0, {}))
+    faults = [StorageFault("The database is locked.")]
+
+    def read_trust_or_fail(stored):
+        if faults:
+            raise faults.pop()
+        return read_trust(stored)
+
+    monkeypatch.setattr(fencing, "read_trust", read_trust_or_fail)
+    await wait_until(lambda: not faults)
+
+    await servers.take_over(2)
+
+    await wait_until(servers.controllers[1].done)
+    assert servers.controllers[1].result() == "127.0.0.2"
 
 
 async def test_second_takeover_replaces_one_that_wrote_no_backup(servers):

@@ -31,3 +31,14 @@ def test_implausible_values_are_clamped_or_dropped() -> None:
     disks = [pb.DiskUsage(purpose=name, free_bytes=1, total_bytes=2) for name in ("docker", "docker", "other")]
     cache.record("a", pb.Usage(cpu_permille=99999, memory_bytes=-1, disks=[*disks, pb.DiskUsage(purpose="etcd")]), 0)
     assert cache.get_latest("a") == Usage(1000, 0, (Disk("docker", 1, 2),), 0, 0)
+
+
+def test_failing_tasks_from_an_agent_are_bounded() -> None:
+    cache = UsageCache()
+    reported = pb.FailingTask(name="\x1b" + "x" * 5000, failures=3, since=float("inf"), error_type="OSError")
+    cache.record("a", pb.Usage(failing_tasks=[reported] * 500), 7000)
+    tasks = cache.get_latest("a").failing_tasks
+    assert len(tasks) < 100
+    assert tasks[0].name.isprintable()
+    assert len(tasks[0].name) < 100
+    assert tasks[0].since == 7000

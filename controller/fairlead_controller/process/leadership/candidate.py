@@ -27,7 +27,7 @@ from importlib.metadata import version
 
 import structlog
 
-from fairlead_controller.concurrency.background import BackgroundTasks
+from fairlead_controller.concurrency.background import BackgroundTasks, create_supervisor
 from fairlead_controller.model.controllers import ControllerRecord
 from fairlead_controller.model.event import Event
 from fairlead_controller.process.leadership.directory import ControllerDirectory
@@ -44,6 +44,7 @@ from fairlead_controller.web.certificate import load_user_certificate
 from fairlead_controller.wiring.config import ServeConfig
 from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.util.supervisor import Supervisor
 
 _log = structlog.get_logger(__name__)
 
@@ -61,6 +62,7 @@ class Leadership:
     store: SqlStore
     shared: SharedDir
     directory: ControllerDirectory
+    supervisor: Supervisor
     require_lease: Callable[[], None] | None = None
 
     @property
@@ -86,6 +88,7 @@ class Candidate:
         self._config = config
         self._key = key
         self._clock = clock
+        self._supervisor = create_supervisor(clock.now)
         self._location = opening.locate_database(config.data_dir, config.database_url_file)
         self._directory: ControllerDirectory | None = None
 
@@ -111,7 +114,7 @@ class Candidate:
         shared = await self._open_shared_dir()
         self._directory = ControllerDirectory(self._build_record(shared), self._clock.now)
         self._directory.network_filesystem = detect_network_filesystem(self._config.data_dir)
-        return Leadership(store, shared, self._directory)
+        return Leadership(store, shared, self._directory, self._supervisor)
 
     async def _lead_on_postgres(self, stack: AsyncExitStack, stop: asyncio.Event) -> Leadership | None:
         if self._config.web.certificate is not None:  # otherwise, a bad file would first be noticed during a failover
@@ -120,7 +123,7 @@ class Candidate:
         table = ControllerTable(opening.create_side_engine(self._location), self._config.data_dir)
         directory = self._directory = ControllerDirectory(self._build_record(shared), self._clock.now, table)
         directory.is_server_unverified = opening.is_server_unverified(self._location)
-        reporter = _Reporter(directory)
+        reporter = _Reporter(directory, self._supervisor)
         stack.push_async_callback(reporter.close)
         if (store := await self._wait_for_lock(stop, reporter.start)) is None:
             return None
@@ -132,7 +135,7 @@ class Candidate:
         reporter.start()
         _log.info("became the leader", name=self._config.controller_name)
         await store.write(lambda stored: stored.events.append(Event("leader-changed", message), self._clock.now()))
-        return Leadership(store, shared, directory, partial(_require_lease, store))
+        return Leadership(store, shared, directory, self._supervisor, partial(_require_lease, store))
 
     async def _wait_for_lock(self, stop: asyncio.Event, on_standby: Callable[[], None]) -> SqlStore | None:
         """Return the open store once this process holds the leader lock, or None after `stop` is set."""
@@ -179,16 +182,16 @@ class Candidate:
 class _Reporter:
     """Reports a controller periodically. A process that fails its startup checks never starts, and is never listed."""
 
-    def __init__(self, directory: ControllerDirectory) -> None:
+    def __init__(self, directory: ControllerDirectory, supervisor: Supervisor) -> None:
         self._directory = directory
-        self._tasks = BackgroundTasks()
+        self._tasks = BackgroundTasks(supervisor)
         self._is_started = self._is_closed = False
 
     def start(self) -> None:
         """Start reporting, unless that has already happened."""
         if not self._is_started and not self._is_closed:
             self._is_started = True
-            self._tasks.start(self._directory.report_forever(), "report this controller")
+            self._tasks.supervise("report this controller", self._directory.report_forever)
 
     async def close(self) -> None:
         """Stop the periodic reports, and report that the controller has stopped."""

@@ -397,6 +397,7 @@ class Usage(_message.Message):
     DISKS_FIELD_NUMBER: _builtins.int
     AGENT_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
     AGENT_CPU_MS_FIELD_NUMBER: _builtins.int
+    FAILING_TASKS_FIELD_NUMBER: _builtins.int
     cpu_permille: _builtins.int
     """The utilization of all CPUs combined since the previous sample, from 0 to 1000."""
     memory_bytes: _builtins.int
@@ -409,6 +410,10 @@ class Usage(_message.Message):
     def disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskUsage]:
         """The usage of the file systems that responded."""
 
+    @_builtins.property
+    def failing_tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___FailingTask]:
+        """The background tasks of the agent that keep failing. Agents up to 0.4.0 report none."""
+
     def __init__(
         self,
         *,
@@ -417,14 +422,49 @@ class Usage(_message.Message):
         disks: _abc.Iterable[Global___DiskUsage] | None = ...,
         agent_memory_bytes: _builtins.int = ...,
         agent_cpu_ms: _builtins.int = ...,
+        failing_tasks: _abc.Iterable[Global___FailingTask] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_cpu_ms", b"agent_cpu_ms", "agent_memory_bytes", b"agent_memory_bytes", "cpu_permille", b"cpu_permille", "disks", b"disks", "memory_bytes", b"memory_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_cpu_ms", b"agent_cpu_ms", "agent_memory_bytes", b"agent_memory_bytes", "cpu_permille", b"cpu_permille", "disks", b"disks", "failing_tasks", b"failing_tasks", "memory_bytes", b"memory_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Usage: _TypeAlias = Usage  # noqa: Y015
+
+@_typing.final
+class FailingTask(_message.Message):
+    """A background task of the agent that has failed several times in a row."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
+    ERROR_TYPE_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name under which the agent logs the task's errors."""
+    failures: _builtins.int
+    """The number of consecutive failures."""
+    since: _builtins.float
+    """The time of the first of these failures, in seconds since the Unix epoch on the agent's clock."""
+    error_type: _builtins.str
+    """The class of the latest error. Its message is only in the agent's log, because it could contain a secret."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        failures: _builtins.int = ...,
+        since: _builtins.float = ...,
+        error_type: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error_type", b"error_type", "failures", b"failures", "name", b"name", "since", b"since"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FailingTask: _TypeAlias = FailingTask  # noqa: Y015
 
 @_typing.final
 class Heartbeat(_message.Message):
