@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -51,11 +52,18 @@ def find_own_node(repositories: Repositories) -> Node | None:
 
 @lru_cache(maxsize=8192)
 def is_own_address(address: str) -> bool:
-    """Return whether an IP address belongs to this server, according to the routing table. No packet is sent."""
+    """Return whether an IP address belongs to this server, according to the routing table. No packet is sent.
+
+    Raises `OSError` if the process is short of descriptors or memory. The cache would otherwise keep a wrong result.
+    """
     try:
         family = socket.AF_INET6 if ip_address(address).version == 6 else socket.AF_INET
         with socket.socket(family, socket.SOCK_DGRAM) as route:
             route.connect((address, 1))
             return bool(route.getsockname()[0] == address)
-    except (OSError, ValueError):
+    except ValueError:
+        return False
+    except OSError as error:
+        if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
+            raise
         return False

@@ -100,10 +100,12 @@ class S3Backups:
         return backup
 
     async def back_up_if_due(self) -> None:
-        """Upload a backup if one is due or unfinished. A failure is reported in the status, and not raised."""
+        """Upload a backup if one is due or unfinished. Raises only the failures that the status does not show."""
         try:
-            with suppress(FairleadError):
-                await self._back_up(force=False)
+            await self._back_up(force=False)
+        except FairleadError:
+            if not self._status.failure:
+                raise
         except Exception as error:  # backups must not stop silently
             _log.error("internal error in the controller's backup to S3", exc_info=error)
             failure = FairleadError(

@@ -14,7 +14,7 @@ from fairlead_controller.pki.fleet_trust import read_trust
 from fairlead_controller.plan.status import node_backup_concerns
 from fairlead_controller.process import backup_restore, s3_backups, setup
 from fairlead_controller.process.takeover import fencing, node_backups, restore
-from fairlead_controller.process.takeover.state import read_state
+from fairlead_controller.process.takeover.state import STATE_FILE, read_state
 from fairlead_controller.store.errors import StorageFault
 from fairlead_testing.controller.restartable_controller import wait_until
 from fairlead_testing.controller.stored_backups import DirectoryBucket
@@ -141,6 +141,17 @@ async def test_survivor_takes_over_and_the_old_server_returns_as_a_plain_node(se
     await servers.wait_for_agents(2, 3)
     await servers.stop_controller(2)
     await servers.start_controller(1)
+    assert servers.controllers[1].result() == "127.0.0.2"
+
+
+async def test_old_controller_with_a_damaged_list_of_holders_finds_its_replacement(servers):
+    await servers.destroy(1)
+    await servers.take_over(2)
+    (servers.get_data_dir(1) / STATE_FILE).write_text('{"holders": {')
+
+    await servers.start_controller(1)
+
+    assert servers.controllers[1].done()
     assert servers.controllers[1].result() == "127.0.0.2"
 
 
@@ -329,13 +340,17 @@ def write_old_backups(servers, bucket):
     return backups
 
 
-async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_list_damaged", [False, True])
+async def test_controller_without_its_holders_deletes_nothing_in_s3(servers, tmp_path, monkeypatch, is_list_damaged):
     monkeypatch.setattr(storages, "S3Store", partial(DirectoryBucket, tmp_path / "bucket"))
     monkeypatch.setattr(fencing, "HOLDER_WAIT_SECONDS", 0)
     await servers.agents[2].stop()
     await servers.agents[3].stop()
     await servers.stop_controller(1)
+    if is_list_damaged:
+        (servers.get_data_dir(1) / STATE_FILE).write_bytes(b"")
     await servers.start_controller(1)
+    await servers.wait_for_agents(1, 1)
     backups = write_old_backups(servers, tmp_path / "bucket")
 
     async with servers.connect(1) as client:

@@ -16,14 +16,18 @@ with one server or with standbys has no holders, so any node counts as a witness
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from fairlead_controller.fleet_state.copy_holders import read_copy_placement
 from fairlead_controller.pki.fleet_trust import read_trust
-from fairlead_controller.process.takeover.state import REPLACED_FILE, TakeoverState, read_state, write_state
-from fairlead_controller.store.port import Store
+from fairlead_controller.process.takeover.node_backups import list_holder_endpoints
+from fairlead_controller.process.takeover.state import REPLACED_FILE, TakeoverState, read_intact_state, write_state
+from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.ports import Sessions
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.protocol.takeover import find_takeover
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials
@@ -32,6 +36,8 @@ from fairlead_wire.util.atomic_files import read_or_empty, write_private
 PROBE_INTERVAL_SECONDS = 3.0
 HOLDER_WAIT_SECONDS = 60.0
 """Agents need this long to reconnect after the controller has started."""
+MAX_POSSIBLE_HOLDERS = 16
+"""Holders are the first connected nodes of a ranking, so a large fleet does not need a query to every node."""
 
 
 class ControllerFencing:
@@ -47,7 +53,7 @@ class ControllerFencing:
 
     async def check_holders(self, connected: frozenset[str] = frozenset()) -> None:
         """Look for a newer controller on the holders, unless all of them are `connected` to this one."""
-        holders = read_state(self._data_dir).holders
+        holders = await self._read_holders()
         if self.replaced_by or holders.keys() <= connected:
             return
         fleet, trust = await self._store.read(lambda stored: (stored.fleets.get(), read_trust(stored)))
@@ -83,9 +89,21 @@ class ControllerFencing:
     async def is_isolated(self, sessions: Sessions, uses_holders: bool) -> bool:
         """Return whether the fleet has witnesses, and none of them accepts this controller's commands."""
         reachable_ids = sessions.get_reachable_ids()
-        if uses_holders and (holders := read_state(self._data_dir).holders):
+        if uses_holders and (holders := await self._read_holders()):
             return reachable_ids.isdisjoint(holders)
         if reachable_ids:
             return False
         # A fleet without nodes has no witness, and its backups must still expire.
         return await self._store.read(lambda stored: any(not node.revoked for node in stored.nodes.all()))
+
+    async def _read_holders(self) -> Mapping[str, Endpoint]:
+        """Return the holders by node ID. A damaged file must not turn off the fencing, so the database replaces it."""
+        if state := read_intact_state(self._data_dir):
+            return state.holders
+        return await self._store.read(_list_possible_holders)
+
+
+def _list_possible_holders(repositories: Repositories) -> dict[str, Endpoint]:
+    fleet = repositories.fleets.get()
+    assert fleet is not None
+    return list_holder_endpoints(fleet, read_copy_placement(repositories, ()).ranked[:MAX_POSSIBLE_HOLDERS])

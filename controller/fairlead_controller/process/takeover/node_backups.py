@@ -161,7 +161,7 @@ class NodeBackups:
         holders = await self._load_copies(fleet, placement.holders)
         usable = [copies for copies in holders if not copies.failure]
         usable_nodes = [copies.node for copies in usable]
-        await self._announce(_list_endpoints(fleet, [*usable_nodes, *self._list_announced_nodes(placement)]))
+        await self._announce(list_holder_endpoints(fleet, [*usable_nodes, *self._list_announced_nodes(placement)]))
         await self._back_up_if_due(fleet, usable)
 
         current_count = sum(self._newest in copies.names for copies in usable)
@@ -273,7 +273,7 @@ class NodeBackups:
         return loaded
 
 
-def _list_endpoints(fleet: FleetRecord, nodes: Sequence[Node]) -> dict[str, Endpoint]:
+def list_holder_endpoints(fleet: FleetRecord, nodes: Sequence[Node]) -> dict[str, Endpoint]:
     """Return the addresses that a controller would have on each node, by node ID."""
     enrollment_port, fleet_port = fleet.listen_ports
     return {

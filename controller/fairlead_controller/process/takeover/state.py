@@ -35,10 +35,17 @@ _STATE = TypeAdapter(TakeoverState)
 
 def read_state(data_dir: Path) -> TakeoverState:
     """Return the saved state. A missing or damaged file is written again with the next backup."""
+    return read_intact_state(data_dir) or TakeoverState()
+
+
+def read_intact_state(data_dir: Path) -> TakeoverState | None:
+    """Return the saved state, which is empty without a file, or None if the file is damaged or unreadable."""
     try:
         return _STATE.validate_json((data_dir / STATE_FILE).read_bytes())
-    except (OSError, ValueError):
+    except FileNotFoundError:
         return TakeoverState()
+    except (OSError, ValueError):
+        return None
 
 
 def write_state(data_dir: Path, state: TakeoverState) -> None:
