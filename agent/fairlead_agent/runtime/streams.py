@@ -54,7 +54,7 @@ class ThreadedStream(Generic[Item]):
             self._closed = True
             source = self._source
         if source is not None:
-            with suppress(Exception):
+            with suppress(Exception):  # the Docker SDK raises even AttributeError for a stream that has ended
                 source.close()
 
     def _read_all(self) -> None:

@@ -1,9 +1,10 @@
-"""Runs and supervises the image registry as a child process that always exits with the controller.
+"""Runs the image registry as a child process that always exits with the controller.
 
 The registry is *starting* until it presents the certificate that was issued for this start. Comparing the certificate
 ensures that another program on the same port is never announced. The registry is then *ready* until it exits or needs a
-new certificate, which it reads only at startup. A requested restart is immediate, and any other follows a backoff. The
-request is cleared before the certificate is issued, so a request during a start causes another restart.
+new certificate, which it reads only at startup. A requested restart is immediate. After an exit, the supervisor starts
+the registry again. The request is cleared before the certificate is issued, so a request during a start causes another
+restart.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class RegistryProcessConfig:
 
 
 class RegistryProcess:
-    """Runs the registry process and restarts it when it exits.
+    """Runs the registry process, and restarts it when its certificate changes.
 
     `set_endpoint` is called with `config.endpoint` when the registry responds, and with "" when it exits. Before the
     first of these calls, `set_anonymous_pulls` is called with whether the registry serves clients without a

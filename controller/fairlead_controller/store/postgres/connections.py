@@ -130,9 +130,10 @@ def create_side_engine(url: DatabaseUrl) -> Engine:
 
 def _open_pooled_connection(url: DatabaseUrl, settings: Mapping[str, str]) -> psycopg.Connection[Any]:
     """Open a connection with implicit transactions. The password is read again, because it may have been rotated."""
-    with suppress(FairleadError, KeyError):
+    with suppress(FairleadError):
         latest = read_url_file(url.file).parameters
-        url = replace(url, parameters={**url.parameters, "user": latest["user"], "password": latest["password"]})
+        if "user" in latest and "password" in latest:
+            url = replace(url, parameters={**url.parameters, "user": latest["user"], "password": latest["password"]})
     connection = open_connection(url, settings, psycopg.Connection)
     connection.autocommit = False
     return connection
