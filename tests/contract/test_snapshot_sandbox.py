@@ -20,13 +20,13 @@ import pytest_asyncio
 from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.http_client import JSON_TYPE, HttpClient
 from fairlead_agent.policy import REMOVE, NodePolicy
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.temporary import TEMPORARY_LABEL
 from fairlead_agent.verification import tasks
 from fairlead_agent.verification.etcd_reader import EtcdReader
 from fairlead_agent.verification.failures import explain_response
-from fairlead_agent.verification.private_http import JSON, HttpClient
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.verifier import SnapshotVerifier
 from fairlead_cli.builder.builder import ImageBuilder
@@ -66,12 +66,12 @@ class Bench:
         (self.directory / "live/etcd" / name).rename(self.directory / name)
 
     async def send(self, method: str, target: str, content: dict[str, Any]) -> None:
-        status, body = await self.apiserver.request(method, target, json.dumps(content).encode(), JSON)
+        status, body = await self.apiserver.request(method, target, json.dumps(content).encode(), JSON_TYPE)
         assert status in (200, 201), body
 
     async def put(self, key: str, value: bytes) -> None:
         request = {"key": b64encode(key.encode()).decode(), "value": b64encode(value).decode()}
-        assert (await self.etcd.request("POST", "/v3/kv/put", json.dumps(request).encode(), JSON))[0] == 200
+        assert (await self.etcd.request("POST", "/v3/kv/put", json.dumps(request).encode(), JSON_TYPE))[0] == 200
 
     async def rehearse(self, name: str, flags: dict[str, dict[str, str]], is_upgrade: bool = False) -> RehearsalReport:
         report = await self.verifier.rehearse(replace(build_request(flags, is_upgrade), name=name))
@@ -101,7 +101,7 @@ async def _create_empty_snapshot(engine: DockerEngine, etcd: TaskSpec, directory
 
 
 async def _succeeds(client: HttpClient, target: str) -> bool:
-    return (await client.request("GET", target, None, JSON))[0] == 200
+    return (await client.request("GET", target, None, JSON_TYPE))[0] == 200
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

@@ -10,7 +10,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any
 
 from fairlead_agent.components.admission_rules import (
     Object,
@@ -21,7 +21,7 @@ from fairlead_agent.components.admission_rules import (
     policy_depends_on_pod,
     selects_some_pods,
 )
-from fairlead_agent.components.http_errors import extract_error_message
+from fairlead_agent.http_client import HttpClient, extract_error_message
 
 NAMESPACES = ("default", "kube-public")
 """The namespaces for test pods, which every cluster has.
@@ -42,13 +42,7 @@ _POLICY_DENIED = re.compile(r"(?:AdmissionPolicy|policy) '([^']+)'(?: with bindi
 _POLICY_BROKEN = re.compile("compilation error|failed to configure (binding|policy)")
 
 
-class ApiCalls(Protocol):
-    """An HTTP client for this node's API server."""
-
-    async def request(
-        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = _JSON
-    ) -> tuple[int, str]:
-        """Send a request and return the status and body of the response. The status is 0 if there was none."""
+ApiCalls = HttpClient
 
 
 class Inconclusive(Exception):
@@ -66,7 +60,7 @@ class _Rejecter:
 class AdmissionCheck:
     """Finds an admission webhook or policy that rejects every pod in the cluster."""
 
-    def __init__(self, calls: ApiCalls) -> None:
+    def __init__(self, calls: HttpClient) -> None:
         self._calls = calls
 
     async def find_blocker(self) -> str:

@@ -14,12 +14,13 @@ import logging
 from collections.abc import Awaitable, Callable
 from urllib.parse import urlencode
 
-from fairlead_agent.components.admission import AdmissionCheck, ApiCalls, Inconclusive
+from fairlead_agent.components.admission import AdmissionCheck, Inconclusive
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.sandboxes import SandboxCheck
 from fairlead_agent.host.cni_files import find_config_problem
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.http_client import HttpClient
 from fairlead_agent.machine.removals import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_wire.kubernetes.ingress_keys import INGRESS_CLASS, KeyIndex
@@ -65,7 +66,7 @@ class ConditionMonitor:
 
     def __init__(
         self,
-        calls: ApiCalls,
+        calls: HttpClient,
         paths: HostPaths,
         get_state: Callable[[], PersistentState],
         report: Callable[[str, str], None],

@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from fairlead_agent.components.http_calls import HttpCalls
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.effects import ApplyResult, HostFailure
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.http_client import extract_error_message
 from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.etcd_members import Member, MembershipChange, decode_change, encode_members
 

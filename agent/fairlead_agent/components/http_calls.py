@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import ssl
 from concurrent.futures import ThreadPoolExecutor
-from typing import Protocol
 
 import urllib3
 
@@ -60,13 +59,3 @@ class HttpCalls:
         except (urllib3.exceptions.HTTPError, ssl.SSLError, OSError) as error:
             return 0, describe_connection_error(error)
         return response.status, response.data.decode(errors="replace")
-
-
-class Client(Protocol):
-    """Sends HTTP requests to one server."""
-
-    async def request(
-        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = "application/json"
-    ) -> tuple[int, str]:
-        """Send a request and return the status and body, or status 0 and the error if there was no response."""
-        ...

@@ -12,10 +12,10 @@ from urllib.parse import quote, urlencode
 
 from fairlead.agent.v1 import listing_pb2
 from fairlead_agent.components.http_calls import HttpCalls
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.http_client import extract_error_message
 from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 from fairlead_wire.security.channels import MAX_MESSAGE_BYTES
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fairlead_agent.components.field_ownership import MANAGER, REPLICAS, Fields, get_owned_fields, rewrite_owners
-from fairlead_agent.components.http_calls import Client
+from fairlead_agent.http_client import HttpClient
 from fairlead_wire.kubernetes.annotations import (
     JOB_VERSION,
     MANIFESTS,
@@ -64,7 +64,7 @@ class _LastApply:
 class ManifestApplier:
     """Applies and prunes the objects of user manifests, with safeguards against losing data."""
 
-    def __init__(self, calls: Client) -> None:
+    def __init__(self, calls: HttpClient) -> None:
         self._calls = calls
         self._applied: dict[str, _LastApply] = {}
 

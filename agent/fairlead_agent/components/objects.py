@@ -10,7 +10,6 @@ from typing import Any
 
 from fairlead_agent.components.field_ownership import MANAGER
 from fairlead_agent.components.http_calls import HttpCalls
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.manifest_objects import (
     APPLY_TYPE,
@@ -28,6 +27,7 @@ from fairlead_agent.components.readiness import (
 from fairlead_agent.components.workload_controllers import WorkloadControllers
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.http_client import extract_error_message
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS, read_managed_keys
 from fairlead_wire.kubernetes.prune_rules import KEPT_BECAUSE

@@ -14,10 +14,10 @@ from typing import Any
 import grpc
 import urllib3
 
-from fairlead_agent.components.http_errors import extract_error_message, shorten_to_line
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile, describe_connection_error
 from fairlead_agent.effects import ProbeResult
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.http_client import extract_error_message, shorten_to_line
 from fairlead_agent.machine.instructions import PROBE_TIMEOUT_SECONDS
 from fairlead_agent.machine.liveness import KUBELET_HEALTH_PORT
 from fairlead_agent.machine.outcomes import NodeStatus

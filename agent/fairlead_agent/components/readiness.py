@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlencode
 
-from fairlead_agent.components.http_errors import shorten_to_line
+from fairlead_agent.http_client import shorten_to_line
 from fairlead_wire.kubernetes.annotations import is_suspended_by_restore
 
 Object = Mapping[str, Any]

@@ -7,16 +7,15 @@ import logging
 from collections.abc import Iterable
 from urllib.parse import quote
 
-from fairlead_agent.components.http_calls import Client
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import HttpClient, extract_error_message
 from fairlead_wire.protocol.assignment import Assignment
 
 _JSON = "application/json"
 _log = logging.getLogger(__name__)
 
 
-async def delete_returned_nodes(apiserver: Client, names: Iterable[str], assignment: Assignment) -> None:
+async def delete_returned_nodes(apiserver: HttpClient, names: Iterable[str], assignment: Assignment) -> None:
     """Delete the Nodes with these names, unless they belong to members of the cluster. Raises `HostFailure`.
 
     A restored database may not know that a name is in use again. Only a member's Node is patched and has a pod CIDR.

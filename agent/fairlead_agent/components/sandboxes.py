@@ -6,8 +6,7 @@ import json
 import re
 from typing import Any
 
-from fairlead_agent.components.admission import ApiCalls
-from fairlead_agent.components.http_errors import shorten_to_line
+from fairlead_agent.http_client import HttpClient, shorten_to_line
 
 _PENDING_PODS = "/api/v1/pods?limit=50&fieldSelector=status.phase%3DPending,spec.nodeName!%3D"
 _FAILURES = "/api/v1/events?limit=500&fieldSelector=reason%3DFailedCreatePodSandBox"
@@ -20,7 +19,7 @@ _NETWORK_ERROR = re.compile(
 class SandboxCheck:
     """Reports the pods that have no sandbox in two checks in a row, because a CNI may only be restarting."""
 
-    def __init__(self, calls: ApiCalls) -> None:
+    def __init__(self, calls: HttpClient) -> None:
         self._calls = calls
         self._waiting: set[str] = set()
 

@@ -13,8 +13,8 @@ from collections.abc import Callable
 from datetime import datetime
 from urllib.parse import urlencode
 
-from fairlead_agent.components.admission import ApiCalls
 from fairlead_agent.components.readiness import Object, find_shutdown_time
+from fairlead_agent.http_client import HttpClient
 from fairlead_agent.machine.removals import APISERVER
 from fairlead_agent.machine.view import PersistentState
 
@@ -29,7 +29,7 @@ _QUERY = {
 _JSON = "application/json"
 
 
-async def delete_shutdown_pods_forever(calls: ApiCalls, get_state: Callable[[], PersistentState]) -> None:
+async def delete_shutdown_pods_forever(calls: HttpClient, get_state: Callable[[], PersistentState]) -> None:
     """Delete the expired pods periodically while this node has an API server and no restore is running."""
     while True:
         await asyncio.sleep(CHECK_INTERVAL_SECONDS)
@@ -38,7 +38,7 @@ async def delete_shutdown_pods_forever(calls: ApiCalls, get_state: Callable[[], 
             await delete_shutdown_pods(calls, time.time())
 
 
-async def delete_shutdown_pods(calls: ApiCalls, now: float) -> None:
+async def delete_shutdown_pods(calls: HttpClient, now: float) -> None:
     """Delete the pods that have expired at the Unix time `now`. The next run repeats a failed request."""
     query = _QUERY
     while True:

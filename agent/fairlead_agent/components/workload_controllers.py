@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any
 
-from fairlead_agent.components.http_calls import Client
+from fairlead_agent.http_client import HttpClient
 
 LEASE_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
 SETTLE_SECONDS = 10
@@ -26,7 +26,7 @@ MAX_WAIT_SECONDS = 120
 class WorkloadControllers:
     """Waits once for a leader. Create a new instance when the cluster's data may have been replaced."""
 
-    def __init__(self, apiserver: Client, monotonic: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, apiserver: HttpClient, monotonic: Callable[[], float] = time.monotonic) -> None:
         self._apiserver = apiserver
         self._monotonic = monotonic
         self._has_started = False

@@ -8,10 +8,9 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from fairlead_agent.components.http_calls import Client
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.manifest_objects import APPLY_TYPE, JSON_TYPE, MERGE_TYPE
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import HttpClient, extract_error_message
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
 
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
@@ -40,7 +39,7 @@ class ApiFailure(HostFailure):
 class KubernetesApi:
     """Reads and writes objects by their API path. Every method can raise `ApiFailure`."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: HttpClient) -> None:
         self._client = client
 
     async def get(self, path: str, accept: str = JSON_TYPE) -> Document | None:

@@ -19,12 +19,12 @@ from fairlead.agent.v1 import (
 )
 from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
-from fairlead_agent.components.http_calls import Client
 from fairlead_agent.components.listing import ObjectLister
 from fairlead_agent.components.returned_nodes import delete_returned_nodes
 from fairlead_agent.effects import HostFailure, Rebooter
 from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler
 from fairlead_agent.host.copy_store import CopyStore
+from fairlead_agent.http_client import HttpClient
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
@@ -70,7 +70,7 @@ class CommandHandlers:
         upgrades: UpgradeHandler | None = None,
         volumes: VolumeCommands | None = None,
         copies: CopyStore | None = None,
-        apiserver: Client | None = None,
+        apiserver: HttpClient | None = None,
         releases: HelmReleaseReconciler | None = None,
     ) -> None:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
@@ -151,7 +151,7 @@ async def _preview_release(releases: HelmReleaseReconciler, command: ControllerC
     return Result(release_preview=to_message(preview, helm_pb2.ReleasePreview))
 
 
-async def _delete_returned_nodes(apiserver: Client, command: ControllerCommand) -> Result:
+async def _delete_returned_nodes(apiserver: HttpClient, command: ControllerCommand) -> Result:
     names = command.instruction.delete_returned_nodes.names
     await delete_returned_nodes(apiserver, names, command.persistent.assignment)
     return Result()

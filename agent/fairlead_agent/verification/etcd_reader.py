@@ -11,7 +11,7 @@ from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.config import ETCD_CA, ETCD_CERTIFICATE
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.verification.private_http import JSON, HttpClient
+from fairlead_agent.http_client import JSON_TYPE, HttpClient
 
 PAGE_SIZE = 2000
 
@@ -68,7 +68,7 @@ class EtcdReader:
         return await self._call("kv/range", {**request, "keys_only": True, "serializable": True}, "list the etcd keys")
 
     async def _call(self, method: str, request: dict[str, Any], action: str) -> dict[str, Any]:
-        status, body = await self._client.request("POST", f"/v3/{method}", json.dumps(request).encode(), JSON)
+        status, body = await self._client.request("POST", f"/v3/{method}", json.dumps(request).encode(), JSON_TYPE)
         if status != 200:
             raise self._explain(action, status, body)
         response: dict[str, Any] = json.loads(body)

@@ -6,8 +6,8 @@ import json
 import re
 from contextlib import suppress
 
-from fairlead_agent.components.http_errors import extract_error_message, shorten_to_line
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import extract_error_message, shorten_to_line
 from fairlead_agent.runtime.temporary import ProcessState
 from fairlead_agent.verification.tasks import APISERVER
 

@@ -23,8 +23,8 @@ from fairlead_agent.components.api_resources import (
     list_stored_resources,
 )
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import JSON_TYPE, HttpClient
 from fairlead_agent.verification.failures import SnapshotUnusable, explain_response
-from fairlead_agent.verification.private_http import JSON, HttpClient
 
 PAGE_SIZE = 250
 CRD_PAGE_SIZE = 10
@@ -70,7 +70,7 @@ class ObjectReader:
         # Discovery would never complete if one of these objects were damaged, so they are read first.
         total = await self._count(API_SERVICES)
         custom: dict[str, Resource | None] = {}
-        async for page in self._list_pages(CRDS, CRD_PAGE_SIZE, JSON):
+        async for page in self._list_pages(CRDS, CRD_PAGE_SIZE, JSON_TYPE):
             for crd in page.get("items") or ():
                 custom[crd["metadata"]["name"]] = await self._prepare_custom_resource(crd)
         await self._wait_until(self.is_discovery_complete)
@@ -93,12 +93,12 @@ class ObjectReader:
             body = json.dumps(patch).encode()
             # A rejected patch says nothing about the snapshot, and the objects may be readable without it.
             with suppress(HostFailure, SnapshotUnusable):
-                await self._request(f"update {resource.name}", "PATCH", target, JSON, body)
+                await self._request(f"update {resource.name}", "PATCH", target, JSON_TYPE, body)
         return resource
 
     async def is_discovery_complete(self) -> bool:
         for check in _DISCOVERY_CHECKS:
-            status, _ = await self._client.request("GET", f"/readyz/{check}", None, JSON)
+            status, _ = await self._client.request("GET", f"/readyz/{check}", None, JSON_TYPE)
             if status != 200:
                 return False
         return True
@@ -124,7 +124,7 @@ class ObjectReader:
         self, action: str, method: str, target: str, accept: str, patch: bytes | None = None
     ) -> dict[str, Any]:
         """Send a request, repeat it while the error may be transient, and return the decoded response."""
-        content_type = "application/json-patch+json" if patch else JSON
+        content_type = "application/json-patch+json" if patch else JSON_TYPE
         delays = iter(RETRY_DELAYS_SECONDS)
         while True:
             status, body = await self._client.request(method, target, patch, content_type, accept)

@@ -8,31 +8,20 @@ import os
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Protocol
 
 import urllib3
 
 from fairlead_agent.components.http_pools import describe_connection_error
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import JSON_TYPE
 from fairlead_agent.pod_network.namespace import CLONE_NEWNET
 from fairlead_agent.verification.credentials import SandboxCredentials
 from fairlead_agent.verification.tasks import LOCALHOST
 
-JSON = "application/json"
 TIMEOUT_SECONDS = 70.0
 """Longer than the API server's own request timeout."""
 MAX_RESPONSE_BYTES = 32 * 1024 * 1024
 _libc = ctypes.CDLL(None, use_errno=True)
-
-
-class HttpClient(Protocol):
-    """Sends HTTP requests to one server."""
-
-    async def request(
-        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = JSON
-    ) -> tuple[int, str]:
-        """Send a request and return the status and body, or status 0 and the error if there was no response."""
-        ...
 
 
 class PrivateHttpClient:
@@ -63,7 +52,7 @@ class PrivateHttpClient:
             ) from None
 
     async def request(
-        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = JSON
+        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = JSON_TYPE
     ) -> tuple[int, str]:
         """Send a request and return the status and body, or status 0 and the error if there was no response."""
         headers = self._headers | {"Content-Type": content_type, "Accept": accept}

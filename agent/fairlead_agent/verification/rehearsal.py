@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import NO_RESPONSE, read_status
 from fairlead_agent.runtime.temporary import REHEARSAL_CPU_SHARES
 from fairlead_agent.timeouts import scale_timeout
 from fairlead_agent.verification import rehearsal_tasks, tasks
@@ -25,7 +26,6 @@ from fairlead_agent.verification.failures import (
     explain_startup_failure,
 )
 from fairlead_agent.verification.object_reader import ObjectReader
-from fairlead_agent.verification.private_http import JSON
 from fairlead_agent.verification.sandbox import Sandbox, Server
 from fairlead_agent.verification.tasks import APISERVER, ETCD
 from fairlead_wire.protocol.task import TaskSpec
@@ -185,10 +185,8 @@ class _ControlPlane:
 
 async def _is_listening(server: Server) -> bool:
     """Return whether a server responds at all. Its status can depend on the API server, which is tested separately."""
-    status, _ = await server.client.request("GET", "/healthz", None, JSON)
-    return status != 0
+    return await read_status(server.client, "/healthz") != NO_RESPONSE
 
 
 async def _succeeds(server: Server, target: str) -> bool:
-    status, _ = await server.client.request("GET", target, None, JSON)
-    return status == 200
+    return await read_status(server.client, target) == 200

@@ -16,12 +16,13 @@ from pathlib import Path
 from fairlead_agent.config import ETCD_DIRECTORY
 from fairlead_agent.effects import HostFailure, Policy
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.http_client import HttpClient, read_status
 from fairlead_agent.runtime.temporary import MIN_CPU_SHARES, TEMPORARY_LABEL, ProcessState, TemporaryRuntime
 from fairlead_agent.verification import tasks
 from fairlead_agent.verification.capacity import MemoryLimits, choose_memory_limits, measure_capacity
 from fairlead_agent.verification.credentials import SandboxCredentials, write_credentials
 from fairlead_agent.verification.failures import explain_exit
-from fairlead_agent.verification.private_http import JSON, HttpClient, PrivateHttpClient
+from fairlead_agent.verification.private_http import PrivateHttpClient
 from fairlead_wire.protocol.task import TaskSpec
 
 SCRATCH_DIRECTORY = f"{ETCD_DIRECTORY}/sandbox"
@@ -197,5 +198,4 @@ class Sandbox:
 
 
 async def _responds(client: HttpClient, target: str) -> bool:
-    status, _ = await client.request("GET", target, None, JSON)
-    return status == 200
+    return await read_status(client, target) == 200

@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.effects import HostFailure, SnapshotDamaged
+from fairlead_agent.http_client import HttpClient, extract_error_message
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.timeouts import scale_timeout
 from fairlead_agent.verification.capacity import choose_memory_limits, measure_capacity
@@ -18,7 +18,6 @@ from fairlead_agent.verification.changes import SKIPPED_DIRECTORIES, compare_key
 from fairlead_agent.verification.etcd_reader import EtcdReader
 from fairlead_agent.verification.failures import RETRY_ADVICE, SnapshotUnusable, explain_response
 from fairlead_agent.verification.object_reader import ObjectReader
-from fairlead_agent.verification.private_http import HttpClient
 from fairlead_agent.verification.rehearsal import run_rehearsal
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.tasks import APISERVER, ETCD, get_key_prefix

@@ -22,8 +22,6 @@ from fairlead_agent.components.api_resources import (
 )
 from fairlead_agent.components.draining import CORDON_ANNOTATION
 from fairlead_agent.components.field_ownership import MANAGER
-from fairlead_agent.components.http_calls import Client
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.manifest_objects import (
     APPLY_TYPE,
     JSON_TYPE,
@@ -41,6 +39,7 @@ from fairlead_agent.components.restore.object_plan import (
     describe_changes,
 )
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import HttpClient, extract_error_message
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.protocol.actions import Action, Reconciliation
 from fairlead_wire.protocol.assignment import ObjectSpec
@@ -56,7 +55,7 @@ _log = logging.getLogger(__name__)
 class RestoredObjects:
     """The objects behind one API server, which can be that of a sandbox. The methods raise `HostFailure`."""
 
-    client: Client
+    client: HttpClient
     get_desired: Callable[[], Sequence[ObjectSpec]]
 
     async def preview(self, settings: Reconciliation) -> tuple[str, ...]:

@@ -9,10 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
-from fairlead_agent.components.http_calls import Client
-from fairlead_agent.components.http_errors import extract_error_message
 from fairlead_agent.components.manifest_objects import MERGE_TYPE
 from fairlead_agent.effects import HostFailure
+from fairlead_agent.http_client import HttpClient, extract_error_message
 
 JSON = "application/json"
 METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
@@ -30,8 +29,8 @@ class RetryingCalls:
     `is_assigned` returns whether the action is still needed. The next action cannot start before this one has ended.
     """
 
-    apiserver: Client
-    etcd: Client
+    apiserver: HttpClient
+    etcd: HttpClient
     sleep: Sleep
     is_assigned: Callable[[], bool]
 
@@ -67,7 +66,7 @@ class RetryingCalls:
             )
 
     async def _send(
-        self, client: Client, method: str, target: str, body: bytes | None, content_type: str, accept: str = JSON
+        self, client: HttpClient, method: str, target: str, body: bytes | None, content_type: str, accept: str = JSON
     ) -> tuple[int, str]:
         delays = iter(RETRY_DELAYS_SECONDS)
         while self.is_assigned():

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fairlead_agent.components.http_calls import Client
 from fairlead_agent.components.secret_rewrites.calls import RetryingCalls, Sleep
 from fairlead_agent.components.secret_rewrites.encryption import rewrite_secrets
 from fairlead_agent.components.secret_rewrites.tokens import renew_token_secrets
+from fairlead_agent.http_client import HttpClient
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import Assignment
 
@@ -22,8 +22,8 @@ class ClusterSecretRewriter:
     server's etcd prefix for an assignment.
     """
 
-    apiserver: Client
-    etcd: Client
+    apiserver: HttpClient
+    etcd: HttpClient
     get_assignment: Callable[[], Assignment]
     get_key_prefix: Callable[[Assignment], str]
     sleep: Sleep = asyncio.sleep
