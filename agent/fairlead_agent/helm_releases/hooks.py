@@ -11,11 +11,13 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from fairlead_agent.helm_releases.api import ApiFailure, Document, HelmReleaseError, KubernetesApi
+from fairlead_agent.helm_releases.api import HelmReleaseError
 from fairlead_agent.helm_releases.pod_secrets import PodSecrets
 from fairlead_agent.helm_releases.records import HelmRecord, Hook
 from fairlead_agent.helm_releases.redaction import redact
 from fairlead_agent.helm_releases.store import HelmReleaseStore
+from fairlead_agent.kubernetes.client import Document, KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.helm_releases import HelmReleaseAction
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
 from fairlead_wire.protocol.hook_logs import format_hook_log
@@ -111,7 +113,8 @@ class HookMonitor:
         await self._secrets.read(pod)
         if container := _choose_container(pod):
             query = urlencode({"container": container, "tailLines": LOG_LINES, "limitBytes": _MAX_LOG_BYTES})
-            if log := (await self._api.read_text(f"/api/v1/namespaces/{namespace}/pods/{name}/log?{query}")).rstrip():
+            target = f"/api/v1/namespaces/{namespace}/pods/{name}/log?{query}"
+            if log := (await self._api.send("GET", target, accept="*/*")).rstrip():
                 await self._secrets.read(pod, is_refresh=log != self.log)
                 self.pod, self.log = f"{namespace}/{name}", log
 
@@ -121,7 +124,8 @@ async def list_hook_pods(api: KubernetesApi, hook: Hook) -> list[Document]:
     target = hook.target
     pods = f"/api/v1/namespaces/{quote(target.namespace, safe='')}/pods"
     if target.kind == "Job":
-        return [pod async for pod in api.list_items(pods, f"batch.kubernetes.io/job-name={target.name}")]
+        selector = f"batch.kubernetes.io/job-name={target.name}"
+        return [pod async for pod in api.list_items(pods, labelSelector=selector)]
     pod = await api.get(f"{pods}/{quote(target.name, safe='')}") if target.kind == "Pod" else None
     return [pod] if pod else []
 

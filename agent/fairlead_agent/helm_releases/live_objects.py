@@ -8,15 +8,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from fairlead_agent.components.field_ownership import MANAGER
-from fairlead_agent.helm_releases.api import (
-    METADATA_ONLY,
-    ApiFailure,
-    Document,
-    HelmReleaseError,
-    KubernetesApi,
-    ObjectLocator,
-)
+from fairlead_agent.helm_releases.api import HelmReleaseError, ObjectLocator
 from fairlead_agent.helm_releases.manifests import ChartObject
+from fairlead_agent.kubernetes.client import METADATA_ONLY, Document, KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.annotations import JOB_VERSION, MANIFESTS, OWNER
 from fairlead_wire.kubernetes.crd_changes import LostField, is_crd
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
@@ -143,5 +138,5 @@ class LiveObjects:
 
     async def _list_metadata(self, collection: str) -> list[Document]:
         if collection not in self._collections:
-            self._collections[collection] = [item async for item in self._api.list_items(collection, "", METADATA_ONLY)]
+            self._collections[collection] = [item async for item in self._api.list_items(collection, METADATA_ONLY)]
         return self._collections[collection]

@@ -16,7 +16,8 @@ from http import HTTPStatus
 from typing import Any
 
 from fairlead_agent.effects import HostFailure
-from fairlead_agent.helm_releases.api import ApiFailure, Document, KubernetesApi
+from fairlead_agent.kubernetes.client import Document, KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -120,7 +121,7 @@ class HelmLock:
     async def _revoke_access(self) -> bool:
         """Delete Helm's binding and ServiceAccounts, and return whether the binding existed."""
         was_bound = await self._api.delete(f"{BINDINGS}/{NAME}")
-        async for account in self._api.list_items(ACCOUNTS, f"{_NAME_LABEL}={NAME}"):
+        async for account in self._api.list_items(ACCOUNTS, labelSelector=f"{_NAME_LABEL}={NAME}"):
             await self._api.delete(f"{ACCOUNTS}/{account['metadata']['name']}")
         return was_bound
 
@@ -130,7 +131,8 @@ class HelmLock:
         with suppress(HostFailure):
             lease = await self._read_own_lease(node)
             await self._revoke_access()
-            await self._api.delete(f"{LEASES}/{NAME}", lease["metadata"]["resourceVersion"])
+            preconditions = {"resourceVersion": lease["metadata"]["resourceVersion"]}
+            await self._api.delete(f"{LEASES}/{NAME}", preconditions=preconditions)
 
 
 def _get_holder(lease: Document | None) -> str:

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote
 
-from fairlead_agent.helm_releases.api import ApiFailure, Document, KubernetesApi
 from fairlead_agent.helm_releases.redaction import list_secret_data, list_secret_values
+from fairlead_agent.kubernetes.client import Document, KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.object_fields import get_list, get_map
 
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from fairlead_agent.helm_releases.api import ApiFailure, HelmReleaseError, KubernetesApi
+from fairlead_agent.helm_releases.api import HelmReleaseError
 from fairlead_agent.helm_releases.helm import Helm
 from fairlead_agent.helm_releases.hooks import ALL_EVENTS
 from fairlead_agent.helm_releases.live_objects import HELM_MANAGER, LiveObjects
@@ -16,6 +16,8 @@ from fairlead_agent.helm_releases.planning import CrdPlan, HelmReleasePlan, Helm
 from fairlead_agent.helm_releases.records import UNINSTALLED, HelmReleaseState
 from fairlead_agent.helm_releases.redaction import describe_withheld_error, list_release_secrets, redact
 from fairlead_agent.helm_releases.store import HelmReleaseStore
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.crd_changes import describe_lost_fields
 from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview, Remark, RemarkKind
 from fairlead_wire.kubernetes.helm_releases import HelmReleaseAction

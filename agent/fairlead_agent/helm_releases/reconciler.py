@@ -32,7 +32,7 @@ from math import inf
 
 from fairlead_agent.config import APISERVER_CA, APISERVER_CLIENT_CERTIFICATE
 from fairlead_agent.effects import ApplyResult, HostFailure
-from fairlead_agent.helm_releases.api import ApiFailure, HelmReleaseError, KubernetesApi
+from fairlead_agent.helm_releases.api import HelmReleaseError
 from fairlead_agent.helm_releases.container import HelmProgram
 from fairlead_agent.helm_releases.decide import Assessment, Verdict, assess_release, is_used_by_another_helm
 from fairlead_agent.helm_releases.helm import ApiAccess, Helm
@@ -43,6 +43,8 @@ from fairlead_agent.helm_releases.records import RUNNING, HelmReleaseState
 from fairlead_agent.helm_releases.runner import HelmReleaseRunner, compute_helm_timeout
 from fairlead_agent.helm_releases.store import HelmReleaseStore
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview

@@ -11,7 +11,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import replace
 
-from fairlead_agent.helm_releases.api import ApiFailure, HelmReleaseError, KubernetesApi
+from fairlead_agent.helm_releases.api import HelmReleaseError
 from fairlead_agent.helm_releases.decide import (
     MAX_HISTORY,
     Verdict,
@@ -42,6 +42,8 @@ from fairlead_agent.helm_releases.records import (
 )
 from fairlead_agent.helm_releases.redaction import describe_withheld_error, list_release_secrets, redact
 from fairlead_agent.helm_releases.store import HelmReleaseStore
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.helm_releases import HelmRelease, HelmReleaseAction
 from fairlead_wire.kubernetes.object_fields import get_field
 

@@ -14,7 +14,6 @@ from datetime import datetime
 from typing import Any
 
 from fairlead_agent.components.field_ownership import MANAGER
-from fairlead_agent.helm_releases.api import METADATA_ONLY, ApiFailure, KubernetesApi
 from fairlead_agent.helm_releases.records import (
     FAILED,
     HelmRecord,
@@ -24,6 +23,8 @@ from fairlead_agent.helm_releases.records import (
     decode_record,
     encode_record,
 )
+from fairlead_agent.kubernetes.client import METADATA_ONLY, KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.helm_releases import (
     RESTORED_KEY,
     RUN_KEY,
@@ -53,7 +54,7 @@ class HelmReleaseStore:
     async def read_history(self) -> tuple[HelmRevision, ...]:
         """Return Helm's revisions, oldest first."""
         collection = f"/api/v1/namespaces/{self._release.namespace}/secrets"
-        secrets = self._api.list_items(collection, f"owner=helm,name={self._release.name}", METADATA_ONLY)
+        secrets = self._api.list_items(collection, METADATA_ONLY, labelSelector=f"owner=helm,name={self._release.name}")
         metadata = [secret["metadata"] async for secret in secrets]
         revisions = (_parse_revision(collection, item) for item in metadata if _has_revision_number(item))
         return tuple(sorted(revisions, key=lambda revision: revision.number))

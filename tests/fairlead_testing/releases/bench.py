@@ -16,11 +16,12 @@ from subprocess import PIPE
 
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
-from fairlead_agent.helm_releases.api import KubernetesApi, ObjectLocator
+from fairlead_agent.helm_releases.api import ObjectLocator
 from fairlead_agent.helm_releases.container import HelmResult
 from fairlead_agent.helm_releases.helm import ApiAccess
 from fairlead_agent.helm_releases.reconciler import AgentCredentials, HelmReleaseReconciler
 from fairlead_agent.helm_releases.store import HelmReleaseStore
+from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_testing.lab.plain_control_plane import run_empty_control_plane
 from fairlead_testing.programs import extract_program
 from fairlead_wire.kubernetes.helm_releases import Chart, HelmRelease, HelmReleaseRequest, build_helm_release_spec

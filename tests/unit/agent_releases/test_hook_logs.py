@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from fairlead_agent.helm_releases.api import KubernetesApi
 from fairlead_agent.helm_releases.container import HelmResult
 from fairlead_agent.helm_releases.helm import ApiAccess, Helm
 from fairlead_agent.helm_releases.records import HelmRecord, encode_record
 from fairlead_agent.helm_releases.runner import HelmReleaseRunner
 from fairlead_agent.helm_releases.store import HelmReleaseStore
+from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_testing.releases.charts import build_chart, build_object
 from fairlead_testing.simulation.releases.apiserver import FakeApiServer
 from fairlead_testing.simulation.releases.helm import NAMESPACE, PODS, SECRETS

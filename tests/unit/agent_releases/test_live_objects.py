@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from fairlead_agent.helm_releases.api import ApiFailure
 from fairlead_agent.helm_releases.live_objects import LiveObject, LiveObjects
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.prune_rules import PRUNE
 
 CLAIMS = "/api/v1/namespaces/shop/persistentvolumeclaims"

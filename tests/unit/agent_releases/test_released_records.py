@@ -30,8 +30,8 @@ class RecordedApi:
     async def get(self, path):
         return self._server.objects.get(path)
 
-    async def list_items(self, collection, selector, *_options):
-        for item in self._server.select(collection, selector):
+    async def list_items(self, collection, *_, **options):
+        for item in self._server.select(collection, options["labelSelector"]):
             yield item
 
 

@@ -10,10 +10,10 @@ from http import HTTPStatus
 from typing import Any
 
 from fairlead_agent.components.restore.objects import RestoredObjects
-from fairlead_agent.helm_releases.api import KubernetesApi
 from fairlead_agent.helm_releases.container import HelmResult
 from fairlead_agent.helm_releases.memory import RunMemory
 from fairlead_agent.helm_releases.reconciler import AgentCredentials, HelmReleaseReconciler
+from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_testing.simulation.process import SimulatedProcess
 from fairlead_testing.simulation.releases.apiserver import FakeApiServer, Response
 from fairlead_testing.simulation.releases.helm import FakeHelm
