@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from fairlead_agent.components.field_ownership import MANAGER, REPLICAS, Fields, get_owned_fields, rewrite_owners
-from fairlead_agent.http_client import HttpClient
+from fairlead_agent.http_client import decode_object
+from fairlead_agent.kubernetes.client import KubernetesApi, unless_missing
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.annotations import (
     JOB_VERSION,
     MANIFESTS,
@@ -29,21 +31,9 @@ from fairlead_wire.kubernetes.prune_rules import (
 from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.task import to_canonical_json
 
-APPLY_TYPE = "application/apply-patch+yaml"
-MERGE_TYPE = "application/merge-patch+json"
-JSON_TYPE = "application/json"
 _GROUPS_WITHOUT_OPERATORS = ("", "apps", "batch", "policy", "networking.k8s.io", "rbac.authorization.k8s.io")
 
 Object = Mapping[str, Any]
-
-
-class ApiServerError(Exception):
-    """A request to the Kubernetes API server failed. `status` is 0 if there was none."""
-
-    def __init__(self, status: int, body: str) -> None:
-        super().__init__(status)  # the body may quote a Secret
-        self.status = status
-        self.body = body
 
 
 class BlockedError(Exception):
@@ -64,8 +54,8 @@ class _LastApply:
 class ManifestApplier:
     """Applies and prunes the objects of user manifests, with safeguards against losing data."""
 
-    def __init__(self, calls: HttpClient) -> None:
-        self._calls = calls
+    def __init__(self, api: KubernetesApi) -> None:
+        self._api = api
         self._applied: dict[str, _LastApply] = {}
 
     def forget_applied(self) -> None:
@@ -75,7 +65,7 @@ class ManifestApplier:
     async def apply(self, spec: ObjectSpec) -> Object:
         """Apply a manifest with server-side apply and return the live object.
 
-        Raises `ApiServerError` or `BlockedError`.
+        Raises `ApiFailure` or `BlockedError`.
         """
         desired = json.loads(spec.manifest)
         last = self._applied.get(spec.path)
@@ -85,7 +75,7 @@ class ManifestApplier:
             or desired["kind"] in ("PersistentVolume", "Job", "Pod")
             or get_field(desired, "spec", "replicas")
         )
-        live = await self._get_object(spec.path) if needs_live else None
+        live = await self._api.get(spec.path) if needs_live else None
         if live is not None:
             if is_suspended_by_restore(live):
                 desired = suspend_run(desired)
@@ -96,10 +86,8 @@ class ManifestApplier:
             _check_scale_down(live, desired)
             await self._claim_fields(spec.path, live, desired, last, is_autoscaled)
         try:
-            result = await self._send_request(
-                "PATCH", f"{spec.path}?fieldManager={MANAGER}&force=true", desired, APPLY_TYPE
-            )
-        except ApiServerError as error:
+            result = await self._api.apply(spec.path, to_canonical_json(desired), MANAGER)
+        except ApiFailure as error:
             version = get_annotations(desired).get(JOB_VERSION)
             if not version or desired["kind"] != "Job" or not _is_about_immutable_fields(error):
                 raise
@@ -120,12 +108,12 @@ class ManifestApplier:
         released = [REPLICAS] if is_autoscaled else []
         if owners := rewrite_owners(live, desired, applied, released):
             patch = {"metadata": {"resourceVersion": live["metadata"]["resourceVersion"], "managedFields": owners}}
-            await self._send_request("PATCH", f"{path}?fieldManager={MANAGER}", patch, MERGE_TYPE)
+            await self._api.patch(f"{path}?fieldManager={MANAGER}", patch)
 
     async def prune(self, path: str) -> str:
-        """Delete the object and return an empty string, or return why it is kept. Raises ApiServerError."""
+        """Delete the object and return an empty string, or return why it is kept. Raises ApiFailure."""
         self._applied.pop(path, None)
-        live = await self._get_object(path)
+        live = await self._api.get(path)
         if live is None or live["metadata"].get("deletionTimestamp"):
             return ""
         if get_annotations(live).get(OWNER) != MANIFESTS:
@@ -146,7 +134,8 @@ class ManifestApplier:
             return False
         if desired["spec"].get("replicas") in (0, replicas) or (replicas == 0 and REPLICAS in get_owned_fields(live)):
             return False
-        autoscalers = await self._list_objects("/apis/autoscaling/v2", namespace, "horizontalpodautoscalers")
+        listing = self._list_objects("/apis/autoscaling/v2", namespace, "horizontalpodautoscalers")
+        autoscalers = await unless_missing(listing) or ()  # A flag can disable the API.
         targets = (autoscaler["spec"]["scaleTargetRef"] for autoscaler in autoscalers)
         return any((target["kind"], target["name"]) == (live["kind"], live["metadata"]["name"]) for target in targets)
 
@@ -181,36 +170,11 @@ class ManifestApplier:
     async def _delete_object(self, path: str, live: Object, propagation: str) -> None:
         """Delete an object. The preconditions fail with 409 if it was replaced or marked since it was checked."""
         preconditions = {key: live["metadata"][key] for key in ("uid", "resourceVersion")}
-        options = {"propagationPolicy": propagation, "preconditions": preconditions}
-        try:
-            await self._send_request("DELETE", path, options)
-        except ApiServerError as error:
-            if error.status != 404:
-                raise
-
-    async def _get_object(self, path: str) -> Object | None:
-        """Return the live object at this path, or None if it does not exist."""
-        try:
-            return await self._send_request("GET", path)
-        except ApiServerError as error:
-            if error.status != 404:
-                raise
-        return None
+        await self._api.delete(path, propagationPolicy=propagation, preconditions=preconditions)
 
     async def _list_objects(self, api: str, namespace: str, resource: str) -> list[Any]:
         scope = f"/namespaces/{namespace}" if namespace else ""
-        return get_list(await self._get_object(f"{api}{scope}/{resource}"), "items")
-
-    async def _send_request(
-        self, method: str, target: str, content: Object | None = None, content_type: str = JSON_TYPE
-    ) -> Object:
-        """Send a request to the API server and return the decoded response. Raises `ApiServerError`."""
-        body = None if content is None else to_canonical_json(content).encode()
-        status, text = await self._calls.request(method, target, body, content_type)
-        if not 200 <= status < 300:
-            raise ApiServerError(status, text)
-        response: Object = json.loads(text)
-        return response
+        return [item async for item in self._api.list_items(f"{api}{scope}/{resource}")]
 
 
 def suspend_run(manifest: Object) -> dict[str, Any]:
@@ -261,9 +225,9 @@ def _check_scale_down(live: Object, desired: Object) -> None:
         )
 
 
-def _is_about_immutable_fields(error: ApiServerError) -> bool:
+def _is_about_immutable_fields(error: ApiFailure) -> bool:
     """Return whether the API server rejected an object only because immutable fields changed."""
     if error.status != 422:
         return False
-    causes = get_list(json.loads(error.body), "details", "causes")
+    causes = get_list(decode_object(error.body), "details", "causes")
     return bool(causes) and all("field is immutable" in cause.get("message", "") for cause in causes)

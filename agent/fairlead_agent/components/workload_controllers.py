@@ -7,13 +7,13 @@ not depend on the leader's clock.
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any
 
-from fairlead_agent.http_client import HttpClient
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 
 LEASE_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
 SETTLE_SECONDS = 10
@@ -26,8 +26,8 @@ MAX_WAIT_SECONDS = 120
 class WorkloadControllers:
     """Waits once for a leader. Create a new instance when the cluster's data may have been replaced."""
 
-    def __init__(self, apiserver: HttpClient, monotonic: Callable[[], float] = time.monotonic) -> None:
-        self._apiserver = apiserver
+    def __init__(self, api: KubernetesApi, monotonic: Callable[[], float] = time.monotonic) -> None:
+        self._api = api
         self._monotonic = monotonic
         self._has_started = False
         self._last_renewal = ""
@@ -39,12 +39,14 @@ class WorkloadControllers:
             return True
         if self._deadline is None:
             self._deadline = self._monotonic() + MAX_WAIT_SECONDS
-        status, body = await self._apiserver.request("GET", LEASE_PATH, None, "application/json")
-        if status == 200:
-            lease = json.loads(body)["spec"]
+        try:
+            lease = (await self._api.read(LEASE_PATH))["spec"]
+        except ApiFailure as failure:
+            self._has_started |= failure.status == 404
+        else:
             self._has_started |= is_leader_working(lease, self._last_renewal, time.time())
             self._last_renewal = lease.get("renewTime") or ""
-        self._has_started |= status == 404 or self._monotonic() >= self._deadline
+        self._has_started |= self._monotonic() >= self._deadline
         return self._has_started
 
 

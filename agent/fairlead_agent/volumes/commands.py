@@ -15,12 +15,12 @@ from weakref import WeakValueDictionary
 import grpc
 
 from fairlead.agent.v1 import volumes_pb2
-from fairlead_agent.components.manifest_objects import JSON_TYPE, MERGE_TYPE
 from fairlead_agent.effects import HostFailure, Policy
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_own_tree
-from fairlead_agent.http_client import HttpClient, extract_error_message, shorten_to_line
+from fairlead_agent.http_client import JSON_TYPE, HttpClient, extract_error_message, shorten_to_line
+from fairlead_agent.kubernetes.client import MERGE_TYPE
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.volumes.backup_copies import BackupCopies
 from fairlead_agent.volumes.containers import JOB_LABEL, remove_container

@@ -79,7 +79,7 @@ class QueuedCalls:
     def __init__(self, server):
         self._server, self._threads = server, asyncio.Semaphore(THREADS)
 
-    async def request(self, method, target, body=None, content_type=""):
+    async def request(self, method, target, body=None, content_type="", accept=""):
         path = target.partition("?")[0]
         try:
             async with self._threads:

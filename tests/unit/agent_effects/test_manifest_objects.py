@@ -24,9 +24,12 @@ class ScriptedCalls:
         self.failing_method = ""
         self.failing_path = ""
 
-    async def request(self, method, target, body, content_type):
-        if method == self.failing_method or target == self.failing_path:
+    async def request(self, method, target, body, content_type, accept=""):
+        path, _, query = target.partition("?")
+        if method == self.failing_method or path == self.failing_path:
             return 500, "{}"
+        if "limit=" in query:
+            return 200, json.dumps(self.live.get(path, {"items": []}))
         if method == "GET":
             return (200, json.dumps(self.live[target])) if target in self.live else (404, "{}")
         self.writes.append((method, json.loads(body)))

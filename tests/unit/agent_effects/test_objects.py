@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_agent.components.objects import KubernetesApplier, interpret_response
+from fairlead_agent.components.objects import KubernetesApplier, interpret_failure
 from fairlead_agent.effects import ApplyResult
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_testing.agent.http_server import DirectoryCa, StubHttpServer
 from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS
 from fairlead_wire.protocol.assignment import ObjectSpec
@@ -122,32 +123,10 @@ async def test_missing_client_certificate_is_retried(apiserver: StubHttpServer, 
     assert "/none/client.crt does not exist" in result.message
 
 
-@pytest.mark.parametrize(
-    ("status", "applied", "retry"),
-    [
-        (200, True, False),
-        (201, True, False),
-        (0, False, True),
-        (400, False, False),
-        (403, False, False),
-        (404, False, True),
-        (409, False, True),
-        (422, False, False),
-        (429, False, True),
-        (500, False, True),
-        (503, False, True),
-    ],
-)
-def test_response_status_decides_success_and_retry(status: int, applied: bool, retry: bool) -> None:
-    result = interpret_response(status, json.dumps({"message": "because"}), ROLE)
-    assert (result.applied, result.retry) == (applied, retry)
-    assert applied or "because" in result.message
-
-
 def test_already_allocated_cluster_ip_is_retried() -> None:
     """This occurs if an agent is killed while it creates kube-dns. The API server frees the address later."""
     prefix = 'Service "kube-dns" is invalid: spec.clusterIPs: Invalid value: ["10.96.0.10"]: failed to allocate IP: '
     already_allocated = json.dumps({"message": f"{prefix}provided IP is already allocated"})
     out_of_range = json.dumps({"message": f"{prefix}provided IP is not in the valid range"})
-    assert interpret_response(422, already_allocated, ROLE).retry
-    assert not interpret_response(422, out_of_range, ROLE).retry
+    assert interpret_failure(ApiFailure(422, "", already_allocated), ROLE).retry
+    assert not interpret_failure(ApiFailure(422, "", out_of_range), ROLE).retry

@@ -4,8 +4,9 @@ import json
 
 import pytest
 
-from fairlead_agent.components.objects import interpret_response
+from fairlead_agent.components.objects import interpret_failure
 from fairlead_agent.components.readiness import find_readiness_problem
+from fairlead_agent.kubernetes.errors import ApiFailure
 
 
 def build_object(kind, **status):
@@ -70,13 +71,13 @@ def test_unready_object_reports_what_is_missing(found, pods, problem):
     ],
 )
 def test_only_transient_errors_are_retried(status, message, passes):
-    assert interpret_response(status, json.dumps({"message": message}), "/x").retry is passes
+    assert interpret_failure(ApiFailure(status, "", json.dumps({"message": message})), "/x").retry is passes
 
 
 def test_secret_values_in_apiserver_errors_are_hidden():
     body = json.dumps({"message": "failed to create typed patch object: expected string, got 4711"})
-    assert "4711" not in interpret_response(500, body, "/api/v1/namespaces/a/secrets/pin").message
-    assert "4711" in interpret_response(500, body, "/api/v1/namespaces/a/configmaps/pin").message
+    assert "4711" not in interpret_failure(ApiFailure(500, "", body), "/api/v1/namespaces/a/secrets/pin").message
+    assert "4711" in interpret_failure(ApiFailure(500, "", body), "/api/v1/namespaces/a/configmaps/pin").message
 
 
 @pytest.mark.parametrize("claims", ["", "no new claims to deallocate, "])

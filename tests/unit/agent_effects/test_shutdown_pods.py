@@ -8,6 +8,7 @@ import pytest
 from fairlead_agent.components.objects import KubernetesApplier
 from fairlead_agent.components.readiness import find_readiness_problem
 from fairlead_agent.components.shutdown_pods import delete_shutdown_pods
+from fairlead_agent.kubernetes.client import KubernetesApi
 
 OLD, RECENT, NOW = "2026-01-01T00:00:00Z", "2026-01-02T12:00:00Z", "2026-01-03T00:00:00Z"
 SHUTDOWN = "Pod was terminated in response to imminent node shutdown."
@@ -19,7 +20,7 @@ class FakeApiserver:
     def __init__(self, *documents):
         self.documents, self.deleted = list(documents), []
 
-    async def request(self, method, target, body, content_type):
+    async def request(self, method, target, body, content_type, accept=""):
         if method == "GET":
             return 200, json.dumps(self.documents.pop(0))
         self.deleted.append(json.loads(body)["preconditions"]["uid"])
@@ -66,6 +67,7 @@ async def test_daemon_set_needs_no_pod_on_a_node_that_is_powered_off(node_status
     applier = KubernetesApplier("/client.crt", "/ca.crt")
     applier.close()
     applier._controllers._has_started = True
-    applier._spec_calls = FakeApiserver(pods, {"status": {"conditions": [{"type": "Ready", "status": node_status}]}})
+    node = {"status": {"conditions": [{"type": "Ready", "status": node_status}]}}
+    applier._spec_api = KubernetesApi(FakeApiserver(pods, node))
     live = build_workload("DaemonSet", desiredNumberScheduled=3, updatedNumberScheduled=3, numberAvailable=2)
     assert (await applier._check_readiness(live)).unready != is_ready

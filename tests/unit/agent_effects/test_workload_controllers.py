@@ -5,6 +5,7 @@ from itertools import count
 
 from fairlead_agent.components.objects import KubernetesApplier
 from fairlead_agent.components.workload_controllers import WorkloadControllers, is_leader_working
+from fairlead_agent.kubernetes.client import KubernetesApi
 
 READY_DEPLOYMENT = {
     "kind": "Deployment",
@@ -23,7 +24,7 @@ class LeaseServer:
     def __init__(self, lease):
         self.lease = lease
 
-    async def request(self, method, target, body, content_type):
+    async def request(self, method, target, body, content_type, accept=""):
         return 200, json.dumps({"spec": self.lease})
 
 
@@ -31,7 +32,8 @@ async def test_workload_is_not_ready_after_a_restore_until_a_leader_has_started(
     old_lease = build_lease("00:00", "05:00")
     applier = KubernetesApplier("/client.crt", "/ca.crt")
     applier.close()
-    server = applier._spec_calls = LeaseServer(old_lease)
+    server = LeaseServer(old_lease)
+    applier._spec_api = KubernetesApi(server)
     for _ in range(2):
         applier.forget_applied()
         results = []
@@ -42,7 +44,7 @@ async def test_workload_is_not_ready_after_a_restore_until_a_leader_has_started(
 
 
 async def test_abandoned_lease_ends_the_wait():
-    controllers = WorkloadControllers(LeaseServer(build_lease("00:00", "05:00")), count(0, 50).__next__)
+    controllers = WorkloadControllers(KubernetesApi(LeaseServer(build_lease("00:00", "05:00"))), count(0, 50).__next__)
     assert [await controllers.have_started() for _ in range(3)] == [False, False, True]
 
 

@@ -22,15 +22,8 @@ from fairlead_agent.components.api_resources import (
 )
 from fairlead_agent.components.draining import CORDON_ANNOTATION
 from fairlead_agent.components.field_ownership import MANAGER
-from fairlead_agent.components.manifest_objects import (
-    APPLY_TYPE,
-    JSON_TYPE,
-    MERGE_TYPE,
-    ApiServerError,
-    BlockedError,
-    ManifestApplier,
-)
-from fairlead_agent.components.objects import SCHEMA_MISMATCH, interpret_response
+from fairlead_agent.components.manifest_objects import BlockedError, ManifestApplier
+from fairlead_agent.components.objects import interpret_failure
 from fairlead_agent.components.restore.object_plan import (
     Effect,
     ObjectChange,
@@ -39,7 +32,9 @@ from fairlead_agent.components.restore.object_plan import (
     describe_changes,
 )
 from fairlead_agent.effects import HostFailure
-from fairlead_agent.http_client import HttpClient, extract_error_message
+from fairlead_agent.http_client import JSON_TYPE, HttpClient, extract_error_message
+from fairlead_agent.kubernetes.client import APPLY_TYPE, MERGE_TYPE, KubernetesApi
+from fairlead_agent.kubernetes.errors import SCHEMA_MISMATCH, ApiFailure
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.protocol.actions import Action, Reconciliation
 from fairlead_wire.protocol.assignment import ObjectSpec
@@ -71,12 +66,12 @@ class RestoredObjects:
             status = await self._send(change) if change.method else 0
             if status == 403 and change.effect in (Effect.GATE, Effect.SUSPEND):
                 rejected.append(change)
-        applier = ManifestApplier(self.client)
+        applier = ManifestApplier(KubernetesApi(self.client))
         for spec in planner.list_updates():
             if get_object_policy(spec).owner != MANIFESTS:
                 await self._send(ObjectChange("APPLY", spec.path, json.loads(spec.manifest)))
                 continue
-            with suppress(ApiServerError, BlockedError):  # the regular apply reports these
+            with suppress(ApiFailure, BlockedError):  # the regular apply reports these
                 await applier.apply(spec)
         # An outdated Namespace or LimitRange can reject an object that the regular apply would create and run.
         if rejected:
@@ -152,5 +147,5 @@ class RestoredObjects:
         content = None if change.body is None else json.dumps(change.body).encode()
         status, body = await self.client.request(method, f"{change.path}?{query}", content, content_type)
         if not 200 <= status < 300 and status not in harmless and SCHEMA_MISMATCH not in body:
-            raise HostFailure(interpret_response(status, body, change.path).message)
+            raise HostFailure(interpret_failure(ApiFailure(status, "", body), change.path).message)
         return status

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
-from fairlead_agent.components.manifest_objects import MERGE_TYPE
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.http_client import HttpClient, extract_error_message
+from fairlead_agent.kubernetes.client import MERGE_TYPE
 
 JSON = "application/json"
 METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
