@@ -8,21 +8,21 @@ reported as such.
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
-from fairlead_agent.effects import ApplyResult, HostFailure
+from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.http_client import extract_error_message
+from fairlead_agent.http_client import decode_object, extract_error_message
+from fairlead_agent.kubernetes.client import KubernetesApi, unless_missing
+from fairlead_agent.kubernetes.errors import ApiFailure
+from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.draining import PodLeft, describe_remaining_pods, parse_node_name
 
-JSON = "application/json"
-MERGE = "application/merge-patch+json"
 CORDON_ANNOTATION = "fairlead/drained"
 """Marks a Node that an assignment cordoned for a drain. Only such a Node is uncordoned afterward."""
 MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
@@ -48,6 +48,7 @@ class NodeDrainer:
     ) -> None:
         endpoint = Endpoint(host, port, ca=ca, certificate=certificate)
         self._calls = HttpCalls(endpoint, paths, "drains")
+        self._api = KubernetesApi(self._calls)
         self._eviction_wait = eviction_wait
 
     async def cordon(self, node: str, cordoned: bool) -> None:
@@ -56,7 +57,7 @@ class NodeDrainer:
 
     async def drain(self, node: str) -> tuple[PodLeft, ...]:
         """Cordon a Node, evict its pods, wait briefly, and return the pods that remain. Raises `HostFailure`."""
-        live = await self._get_node(node)
+        live = await self._api.read(_build_node_path(node))
         if not is_cordoned(live) or _is_marked(live):  # a user's drain outlasts that of an assignment
             await self._set_cordon(node, True, for_assignment=False)
         return await self._evict_pods(node, is_ready(live))
@@ -65,13 +66,13 @@ class NodeDrainer:
         """Run one drain pass for an assignment, which repeats it until the Node is empty."""
         node = parse_node_name(spec.path)
         try:
-            live = await self._get_node(node)
-            if live and not is_cordoned(live):
+            live = await self._api.get(_build_node_path(node))
+            if live is None:
+                return ApplyResult(True)  # a Node that does not exist runs no pods
+            if not is_cordoned(live):
                 await self._set_cordon(node, True, for_assignment=True, version=_get_version(live))
             remaining = await self._evict_pods(node, is_ready(live))
-        except NoSuchNode:
-            return ApplyResult(True)  # a Node that does not exist runs no pods
-        except HostFailure as failure:
+        except ApiFailure as failure:
             return ApplyResult(False, True, str(failure))
         return ApplyResult(
             not remaining,
@@ -84,21 +85,16 @@ class NodeDrainer:
         """Uncordon a Node after a drain, unless it was already cordoned before the drain."""
         node = parse_node_name(path)
         try:
-            if _is_marked(live := await self._get_node(node)):
+            live = await self._api.get(_build_node_path(node))
+            if live and _is_marked(live):
                 await self._set_cordon(node, False, for_assignment=True, version=_get_version(live))
-        except NoSuchNode:
-            return ApplyResult(True)
-        except HostFailure as failure:
+        except ApiFailure as failure:
             return ApplyResult(False, True, str(failure))
         return ApplyResult(True)
 
     def close(self) -> None:
         """Stop the HTTP client's threads and close its connections."""
         self._calls.close()
-
-    async def _get_node(self, node: str) -> dict[str, Any]:
-        response: dict[str, Any] = json.loads(await self._request("GET", _build_node_path(node)))
-        return response
 
     async def _set_cordon(self, node: str, cordoned: bool, for_assignment: bool, version: str = "") -> None:
         """Set whether a Node is unschedulable, and mark it if an assignment cordons it.
@@ -109,7 +105,7 @@ class NodeDrainer:
         mark = "true" if cordoned and for_assignment else None
         metadata = {"annotations": {CORDON_ANNOTATION: mark}, **({"resourceVersion": version} if version else {})}
         patch = {"metadata": metadata, "spec": {"unschedulable": cordoned or None}}
-        await self._request("PATCH", f"{_build_node_path(node)}?fieldManager=fairlead", patch, MERGE)
+        await self._api.patch(f"{_build_node_path(node)}?fieldManager=fairlead", patch)
 
     async def _evict_pods(self, node: str, ready: bool) -> tuple[PodLeft, ...]:
         """Evict the pods of a Node, wait briefly for them to terminate, and return those that remain."""
@@ -124,9 +120,8 @@ class NodeDrainer:
         return tuple(summarize_remaining_pod(pod, blocked.get(pod["metadata"]["uid"], "")) for pod in pods)
 
     async def _list_pods_to_evict(self, node: str, ready: bool) -> list[Pod]:
-        selector = quote(f"spec.nodeName={node}")
-        response = json.loads(await self._request("GET", f"/api/v1/pods?fieldSelector={selector}"))
-        return [pod for pod in response.get("items", ()) if must_be_evicted(pod, ready)]
+        pods = self._api.list_items("/api/v1/pods", fieldSelector=f"spec.nodeName={node}")
+        return [pod async for pod in pods if must_be_evicted(pod, ready)]
 
     async def _evict_pod(self, pod: Pod) -> str:
         """Request the eviction of a pod, and return why it was refused, or "" on success.
@@ -141,27 +136,11 @@ class NodeDrainer:
         options = {"preconditions": {"uid": metadata["uid"]}}
         content = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": name, "deleteOptions": options}
         path = f"/api/v1/namespaces/{name['namespace']}/pods/{name['name']}/eviction"
-        status, response_body = await self._calls.request("POST", path, json.dumps(content).encode(), JSON)
-        return "" if 200 <= status < 300 or status == 404 else parse_eviction_refusal(response_body)
-
-    async def _request(self, method: str, path: str, content: object = None, content_type: str = JSON) -> str:
-        """Send a request to the API server and return the body. Raises `NoSuchNode` or `HostFailure`."""
-        body = None if content is None else json.dumps(content).encode()
-        status, response_body = await self._calls.request(method, path, body, content_type)
-        if 200 <= status < 300:
-            return response_body
-        if status == 404:
-            raise NoSuchNode(f"Node not found in Kubernetes: {extract_error_message(response_body)}")
-        if status == 0:
-            raise HostFailure(f"the API server on this node is not responding: {response_body}")
-        raise HostFailure(
-            f"the API server on this node returned HTTP {status}: "
-            f"{extract_error_message(response_body) or 'no reason given'}"
-        )
-
-
-class NoSuchNode(HostFailure):
-    """The Node does not exist in Kubernetes."""
+        try:
+            await unless_missing(self._api.create(path, content))
+        except ApiFailure as failure:
+            return parse_eviction_refusal(failure.body)
+        return ""
 
 
 def _build_node_path(node: str) -> str:
@@ -219,11 +198,8 @@ def summarize_remaining_pod(pod: Pod, blocked_by: str = "") -> PodLeft:
 
 def parse_eviction_refusal(response_body: str) -> str:
     """Return why the API server refused an eviction. The message names the PodDisruptionBudget, if any."""
-    try:
-        causes = json.loads(response_body)["details"]["causes"]
-        reason = "; ".join(cause["message"] for cause in causes)
-    except (ValueError, KeyError, TypeError):
-        reason = ""
+    causes = get_list(decode_object(response_body), "details", "causes")
+    reason = "; ".join(cause.get("message", "") for cause in causes)
     reason = (reason or extract_error_message(response_body) or "the API server gave no reason").rstrip(".")
     return f"{reason[:1].lower()}{reason[1:]}"
 
