@@ -15,7 +15,8 @@ from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.http_client import extract_error_message
+from fairlead_agent.http_client import JSON_TYPE
+from fairlead_agent.kubernetes.client import METADATA_ONLY, Document, KubernetesApi
 from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 from fairlead_wire.security.channels import MAX_MESSAGE_BYTES
 
@@ -41,7 +42,6 @@ _SECRET_SELECTORS = {
     TOKEN_SECRETS: {"fieldSelector": "type=kubernetes.io/service-account-token"},
     HELM_RELEASES: {"labelSelector": "owner=helm,name,status notin (superseded,uninstalled)"},
 }
-_METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _DEPRECATED_API_SERIES = re.compile(r"^apiserver_requested_deprecated_apis\{(.*)\} 1$", re.MULTILINE)
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
@@ -62,6 +62,7 @@ class ObjectLister:
         paths: HostPaths | None = None,
     ) -> None:
         self._calls = HttpCalls(Endpoint(host, port, ca=ca, certificate=certificate), paths, "listing")
+        self._api = KubernetesApi(self._calls)
         self._paths = paths or HostPaths()
 
     async def list_page(self, query: listing_pb2.ListObjects) -> listing_pb2.ObjectPage:
@@ -73,16 +74,11 @@ class ObjectLister:
             directories = await asyncio.to_thread(_list_volume_directories, self._paths.resolve(query.field_selector))
             return listing_pb2.ObjectPage(items=json.dumps(directories))
         limit = PAGE_SIZE
-        accept = _METADATA_ONLY if query.resource in _SECRET_SELECTORS else "application/json"
+        accept = METADATA_ONLY if query.resource in _SECRET_SELECTORS else JSON_TYPE
         trim = {TOKEN_SECRETS: _keep_only_name, HELM_RELEASES: _keep_only_release}.get(query.resource, _trim_metadata)
         while limit:
-            target = _build_target(query, limit)
-            status, body = await self._calls.request("GET", target, None, "application/json", accept)
-            if status != 200:
-                raise HostFailure(
-                    f"cannot list {query.resource} from the API server: {extract_error_message(body) or status}"
-                )
-            page = await asyncio.to_thread(_parse_page, body, trim)
+            response = await self._api.read(_build_target(query, limit), accept)
+            page = await asyncio.to_thread(_build_page, response, trim)
             if len(page.items) <= MAX_PAGE_BYTES:
                 return page
             limit //= 4
@@ -90,10 +86,8 @@ class ObjectLister:
 
     async def list_deprecated_apis(self) -> listing_pb2.DeprecatedApis:
         """Return the deprecated APIs that clients have requested from this API server. Raises HostFailure."""
-        status, body = await self._calls.request("GET", "/metrics", None, "text/plain", accept="text/plain")
-        if status != 200:
-            raise HostFailure(f"cannot read the API server's metrics: {extract_error_message(body) or status}")
-        return await asyncio.to_thread(parse_deprecated_apis, body)
+        metrics = await self._api.send("GET", "/metrics", accept="text/plain")
+        return await asyncio.to_thread(parse_deprecated_apis, metrics)
 
     def close(self) -> None:
         """Stop the HTTP client's threads and close its connections."""
@@ -138,9 +132,8 @@ def _build_target(query: listing_pb2.ListObjects, limit: int) -> str:
     return f"{API_BY_RESOURCE[query.resource]}{namespace}/{query.resource}?{parameters}"
 
 
-def _parse_page(body: str, trim: Callable[[Mapping[str, Any]], dict[str, Any]]) -> listing_pb2.ObjectPage:
+def _build_page(response: Document, trim: Callable[[Mapping[str, Any]], dict[str, Any]]) -> listing_pb2.ObjectPage:
     """Convert a list response of the API server to an `ObjectPage` message."""
-    response = json.loads(body)
     items = json.dumps([trim(item) for item in response.get("items") or ()])
     return listing_pb2.ObjectPage(items=items, next_page_token=response.get("metadata", {}).get("continue", ""))
 
