@@ -6,11 +6,8 @@ Security, a namespace selector), or if it depends on what the pod contains (a re
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from fairlead_agent.components.admission_rules import (
     Object,
@@ -22,13 +19,14 @@ from fairlead_agent.components.admission_rules import (
     selects_some_pods,
 )
 from fairlead_agent.http_client import HttpClient, extract_error_message
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 
 NAMESPACES = ("default", "kube-public")
 """The namespaces for test pods, which every cluster has.
 
 The second is used when the first rejects the pod for a reason that is specific to it.
 """
-_JSON = "application/json"
 _ADMISSION_API = "/apis/admissionregistration.k8s.io/v1"
 _WEBHOOK_RESOURCES = ("mutatingwebhookconfiguration", "validatingwebhookconfiguration")
 _USER_PODS = "/api/v1/pods?limit=200&fieldSelector=metadata.namespace!%3Dkube-system"
@@ -45,10 +43,6 @@ _POLICY_BROKEN = re.compile("compilation error|failed to configure (binding|poli
 ApiCalls = HttpClient
 
 
-class Inconclusive(Exception):
-    """The check for admission rules that reject every pod got no usable response from the API server."""
-
-
 @dataclass(frozen=True)
 class _Rejecter:
     """The webhook or policy that rejected a test pod. `resource` is "TYPE/NAME" as kubectl accepts it."""
@@ -60,13 +54,13 @@ class _Rejecter:
 class AdmissionCheck:
     """Finds an admission webhook or policy that rejects every pod in the cluster."""
 
-    def __init__(self, calls: HttpClient) -> None:
-        self._calls = calls
+    def __init__(self, client: HttpClient) -> None:
+        self._api = KubernetesApi(client)
 
     async def find_blocker(self) -> str:
         """Return "RESOURCE/NAME: REASON" of an admission webhook or policy that rejects every pod, or "".
 
-        Raises Inconclusive.
+        Raises `ApiFailure` if the check is inconclusive.
         """
         for namespace in NAMESPACES:
             reason = await self._try_pod(namespace, make_test_pod())
@@ -79,15 +73,15 @@ class AdmissionCheck:
 
     async def _try_pod(self, namespace: str, pod: Object) -> str:
         """Return why the API server rejects the pod, or "" if it admits the pod."""
-        target = f"/api/v1/namespaces/{namespace}/pods?dryRun=All"
-        status, body = await self._calls.request("POST", target, json.dumps(pod).encode(), _JSON)
-        if 200 <= status < 300:
-            return ""
-        reason = extract_error_message(body)
-        is_verdict = any(pattern.search(reason) for pattern in (_WEBHOOK_FAILED, _WEBHOOK_DENIED, _POLICY_DENIED))
-        if not is_verdict and status not in (400, 403, 404, 409, 422):
-            raise Inconclusive(f"creating a test pod (dry run) returned HTTP {status}: {reason}")
-        return reason or f"HTTP {status}"
+        try:
+            await self._api.create(f"/api/v1/namespaces/{namespace}/pods?dryRun=All", pod)
+        except ApiFailure as failure:
+            reason = extract_error_message(failure.body)
+            is_verdict = any(pattern.search(reason) for pattern in (_WEBHOOK_FAILED, _WEBHOOK_DENIED, _POLICY_DENIED))
+            if failure.is_temporary and not is_verdict:
+                raise
+            return reason or f"HTTP {failure.status}"
+        return ""
 
     async def _identify_rejecter(self, namespace: str, reason: str) -> _Rejecter | None:
         """Return the webhook or policy that is named in a rejection message.
@@ -122,11 +116,11 @@ class AdmissionCheck:
 
     async def _judge_policy(self, kind: str, name: str, binding_name: str | None, message: str) -> _Rejecter:
         """Read an admission policy and its binding, and determine whether they reject every pod."""
-        policy = (await self._get_json(f"{_ADMISSION_API}/{kind}admissionpolicies/{name}"))["spec"]
+        policy = (await self._api.read(f"{_ADMISSION_API}/{kind}admissionpolicies/{name}"))["spec"]
         scopes = [policy.get("matchConstraints", {})]
         resource = f"{kind}admissionpolicy/{name}"
         if binding_name:
-            binding = await self._get_json(f"{_ADMISSION_API}/{kind}admissionpolicybindings/{binding_name}")
+            binding = await self._api.read(f"{_ADMISSION_API}/{kind}admissionpolicybindings/{binding_name}")
             scopes.append(binding["spec"].get("matchResources", {}))
             resource = f"{kind}admissionpolicybinding/{binding_name}"
         is_selective = any(map(selects_some_pods, (policy, *scopes))) or policy_depends_on_pod(policy, message)
@@ -141,29 +135,22 @@ class AdmissionCheck:
         matches = [
             (f"{resource}/{configuration['metadata']['name']}", webhook)
             for resource in _WEBHOOK_RESOURCES
-            for configuration in (await self._get_json(f"{_ADMISSION_API}/{resource}s"))["items"]
+            for configuration in (await self._api.read(f"{_ADMISSION_API}/{resource}s"))["items"]
             for webhook in configuration.get("webhooks", ())
             if webhook["name"] == name
         ]
         if not matches:
-            raise Inconclusive(f"admission webhook {name} was deleted during the check")
+            raise ApiFailure(409, f"admission webhook {name} was deleted during the check")
         return max(matches, key=lambda match: _matches_pods(match[1]))
 
     async def _sample_user_pods(self) -> list[Object]:
         """Return one pod each of the newest workloads, which are the most likely to meet the current rules."""
-        pods = sorted((await self._get_json(_USER_PODS))["items"], key=lambda pod: pod["metadata"]["creationTimestamp"])
+        page = await self._api.read(_USER_PODS)
+        pods = sorted(page["items"], key=lambda pod: pod["metadata"]["creationTimestamp"])
         by_workload: dict[str, Object] = {}
         for pod in reversed(pods):
             by_workload.setdefault(pod["metadata"].get("generateName") or pod["metadata"]["name"], pod)
         return list(by_workload.values())[:_MAX_COPIES]
-
-    async def _get_json(self, target: str) -> Mapping[str, Any]:
-        """Return the decoded response to a GET request. Raises `Inconclusive` unless the status is 200."""
-        status, body = await self._calls.request("GET", target, None, _JSON)
-        if status != 200:
-            raise Inconclusive(f"GET {target} returned HTTP {status}: {extract_error_message(body)}")
-        response: Mapping[str, Any] = json.loads(body)
-        return response
 
 
 def _matches_pods(webhook: Object) -> bool:

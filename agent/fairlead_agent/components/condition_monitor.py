@@ -9,21 +9,23 @@ The check for cordons also runs on request, and a lock keeps its results in orde
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 from collections.abc import Awaitable, Callable
-from urllib.parse import urlencode
+from contextlib import suppress
 
-from fairlead_agent.components.admission import AdmissionCheck, Inconclusive
+from fairlead_agent.components.admission import AdmissionCheck
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.sandboxes import SandboxCheck
 from fairlead_agent.host.cni_files import find_config_problem
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.http_client import HttpClient
+from fairlead_agent.kubernetes.client import METADATA_ONLY, KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_agent.machine.removals import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_wire.kubernetes.ingress_keys import INGRESS_CLASS, KeyIndex
+from fairlead_wire.kubernetes.object_fields import get_list, get_map
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.cni import CONFLIST, POD_CIDRS_PATH
 from fairlead_wire.protocol.conditions import (
@@ -43,12 +45,9 @@ ADMISSION_INTERVAL_SECONDS = 15.0
 COLLISION_INTERVAL_SECONDS = 60.0
 """Longer, because each check lists all Ingresses."""
 MAX_REPORTED_COLLISIONS = 10
-_INGRESS_PAGE_SIZE = 200
 _NETWORKING_API = "/apis/networking.k8s.io/v1"
 _REQUEST_TIMEOUT_SECONDS = 40.0
 """The API server waits up to 30 s for a webhook that hangs."""
-_CORDONED_NODES = "/api/v1/nodes?fieldSelector=spec.unschedulable%3Dtrue"
-_ONLY_METADATA = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
 _log = logging.getLogger(__name__)
 
 
@@ -71,7 +70,7 @@ class ConditionMonitor:
         get_state: Callable[[], PersistentState],
         report: Callable[[str, str], None],
     ) -> None:
-        self._calls = calls
+        self._api = KubernetesApi(calls)
         self._paths = paths
         self._get_state = get_state
         self._report = report
@@ -115,10 +114,9 @@ class ConditionMonitor:
         if not self._has_apiserver():
             return
         async with self._cordon_lock:
-            status, body = await self._calls.request("GET", _CORDONED_NODES, None, "application/json", _ONLY_METADATA)
-        if status == 200:
-            nodes = json.loads(body)["items"] or ()
-            self._report(CORDONED_NODES, join_items(node["metadata"]["name"] for node in nodes))
+            with suppress(ApiFailure):
+                nodes = self._api.list_items("/api/v1/nodes", METADATA_ONLY, fieldSelector="spec.unschedulable=true")
+                self._report(CORDONED_NODES, join_items([node["metadata"]["name"] async for node in nodes]))
 
     async def check_admission(self) -> float | None:
         """Report an admission webhook or policy that rejects every pod, once two checks in a row have found it.
@@ -138,9 +136,9 @@ class ConditionMonitor:
         """Forward the ACME issuer's report about the certificates of Ingresses, if the cluster has an issuer."""
         has_issuer = any(spec.path == acme.STATUS_PATH for spec in self._get_state().assignment.objects)
         if has_issuer and self._has_apiserver():
-            status, body = await self._calls.request("GET", acme.STATUS_PATH, None, "application/json")
-            if status == 200:
-                report = acme.parse_report(json.loads(body).get("data", {}).get(acme.REPORT_KEY, ""))
+            with suppress(ApiFailure):
+                data = get_map(await self._api.read(acme.STATUS_PATH), "data")
+                report = acme.parse_report(data.get(acme.REPORT_KEY, ""))
                 self._report(acme.CONDITION, report.encode())
                 self._has_reported_certificates = True
         elif not has_issuer and self._has_reported_certificates:
@@ -158,27 +156,14 @@ class ConditionMonitor:
                 self._report(INGRESS_COLLISIONS, "")
                 self._has_reported_collisions = False
             return None
-        index = await self._read_ingress_keys()
-        if index is not None:
+        index = KeyIndex()
+        with suppress(ApiFailure):
+            async for page in self._api.list_pages(f"{_NETWORKING_API}/ingresses"):
+                await asyncio.to_thread(index.add, get_list(page, "items"))
             collisions = (await asyncio.to_thread(index.list_collisions))[:MAX_REPORTED_COLLISIONS]
             self._report(INGRESS_COLLISIONS, "\n".join(collision.describe() for collision in collisions))
             self._has_reported_collisions = True
         return COLLISION_INTERVAL_SECONDS
-
-    async def _read_ingress_keys(self) -> KeyIndex | None:
-        """Return the keys of all Ingresses, or None if a request fails."""
-        index = KeyIndex()
-        token = ""
-        while True:
-            target = f"{_NETWORKING_API}/ingresses?{urlencode({'limit': _INGRESS_PAGE_SIZE, 'continue': token})}"
-            status, body = await self._calls.request("GET", target, None, "application/json")
-            if status != 200:
-                return None
-            page = await asyncio.to_thread(json.loads, body)
-            await asyncio.to_thread(index.add, page["items"] or ())
-            token = page["metadata"].get("continue", "")
-            if not token:
-                return index
 
     def _has_apiserver(self) -> bool:
         """Return whether an API server is assigned to this node and may run."""
@@ -195,7 +180,7 @@ class ConditionMonitor:
             seconds = None
             try:
                 seconds = await check()
-            except Inconclusive as error:
+            except ApiFailure as error:
                 _log.debug("cannot determine whether admission webhooks or policies block new pods: %s", error)
             # Wake at the same ticks as the probes, so that an idle agent sleeps in between.
             await asyncio.sleep((seconds or CHECK_INTERVAL_SECONDS) - loop.time() % CHECK_INTERVAL_SECONDS)

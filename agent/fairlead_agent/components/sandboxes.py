@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import re
+from contextlib import suppress
 from typing import Any
 
 from fairlead_agent.http_client import HttpClient, shorten_to_line
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
+from fairlead_wire.kubernetes.object_fields import get_list
 
 _PENDING_PODS = "/api/v1/pods?limit=50&fieldSelector=status.phase%3DPending,spec.nodeName!%3D"
 _FAILURES = "/api/v1/events?limit=500&fieldSelector=reason%3DFailedCreatePodSandBox"
@@ -20,7 +23,7 @@ class SandboxCheck:
     """Reports the pods that have no sandbox in two checks in a row, because a CNI may only be restarting."""
 
     def __init__(self, calls: HttpClient) -> None:
-        self._calls = calls
+        self._api = KubernetesApi(calls)
         self._waiting: set[str] = set()
 
     async def describe_failures(self) -> str:
@@ -43,8 +46,9 @@ class SandboxCheck:
         return "\n".join(f"{node}: {error}" for node, error in sorted(errors.items()))
 
     async def _list_objects(self, path: str) -> list[Any]:
-        status, body = await self._calls.request("GET", path, None, "application/json")
-        return (json.loads(body)["items"] or []) if status == 200 else []
+        with suppress(ApiFailure):
+            return get_list(await self._api.read(path), "items")
+        return []
 
 
 def _lacks_sandbox(pod: Any) -> bool:

@@ -10,11 +10,12 @@ from typing import Any
 
 import pytest
 
-from fairlead_agent.components.admission import AdmissionCheck, Inconclusive
+from fairlead_agent.components.admission import AdmissionCheck
 from fairlead_agent.components.condition_monitor import ConditionMonitor
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.probes import HostProber, parse_node_status
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_agent.machine.outcomes import NodeStatus
 from fairlead_agent.machine.view import PersistentState
 from fairlead_testing.agent.http_server import DirectoryCa, StubHttpServer
@@ -165,7 +166,7 @@ async def test_only_a_policy_that_rejects_every_pod_is_reported(
 
 @pytest.mark.parametrize("status", [0, 429, 500, 503])
 async def test_unavailable_api_server_is_inconclusive(status: int) -> None:
-    with pytest.raises(Inconclusive):
+    with pytest.raises(ApiFailure):
         await find_blocking_resource(FakeApiserver(lambda namespace, pod: (status, "try again")))
 
 
