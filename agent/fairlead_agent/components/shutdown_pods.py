@@ -7,26 +7,22 @@ more, which count against a namespace's `count/pods` quota. Other controllers de
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import datetime
-from urllib.parse import urlencode
 
 from fairlead_agent.components.readiness import Object, find_shutdown_time
-from fairlead_agent.http_client import HttpClient
+from fairlead_agent.http_client import JSON_TYPE, HttpClient
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_agent.machine.removals import APISERVER
 from fairlead_agent.machine.view import PersistentState
 
 CHECK_INTERVAL_SECONDS = 3600.0
 RETENTION_SECONDS = 24 * 3600.0
 """Users can read a pod's last log lines for this long."""
-_QUERY = {
-    "labelSelector": "pod-template-hash",
-    "fieldSelector": "status.phase!=Running,status.phase!=Pending",
-    "limit": "100",
-}
-_JSON = "application/json"
+_SELECTORS = {"labelSelector": "pod-template-hash", "fieldSelector": "status.phase!=Running,status.phase!=Pending"}
 
 
 async def delete_shutdown_pods_forever(calls: HttpClient, get_state: Callable[[], PersistentState]) -> None:
@@ -40,18 +36,14 @@ async def delete_shutdown_pods_forever(calls: HttpClient, get_state: Callable[[]
 
 async def delete_shutdown_pods(calls: HttpClient, now: float) -> None:
     """Delete the pods that have expired at the Unix time `now`. The next run repeats a failed request."""
-    query = _QUERY
-    while True:
-        status, body = await calls.request("GET", f"/api/v1/pods?{urlencode(query)}", None, _JSON)
-        if status != 200:
-            return
-        page = json.loads(body)
-        for metadata in (pod["metadata"] for pod in page["items"] or () if _has_expired(pod, now)):
-            path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}"
-            await calls.request("DELETE", path, json.dumps({"preconditions": {"uid": metadata["uid"]}}).encode(), _JSON)
-        if not page["metadata"].get("continue"):
-            return
-        query = {**_QUERY, "continue": page["metadata"]["continue"]}
+    api = KubernetesApi(calls)
+    with suppress(ApiFailure):
+        async for pod in api.list_items("/api/v1/pods", JSON_TYPE, 100, **_SELECTORS):
+            if _has_expired(pod, now):
+                metadata = pod["metadata"]
+                path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}"
+                with suppress(ApiFailure):  # One protected pod must not keep the others.
+                    await api.delete(path, preconditions={"uid": metadata["uid"]})
 
 
 def _has_expired(pod: Object, now: float) -> bool:

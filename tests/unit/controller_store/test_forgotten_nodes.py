@@ -38,7 +38,9 @@ class ControlPlane:
         assert not result.error
         return result
 
-    async def request(self, method: str, target: str, body: bytes | None, content_type: str) -> tuple[int, str]:
+    async def request(
+        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = ""
+    ) -> tuple[int, str]:
         name, metadata = target.removeprefix("/api/v1/nodes/"), {"uid": "u", "resourceVersion": "7"}
         if name not in self.pod_cidrs:
             return 404, ""
