@@ -10,7 +10,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator
 
-from fairlead_agent.components.secret_rewrites.calls import RetryingCalls
+from fairlead_agent.components.secret_rewrites.calls import SECRETS, RetryingCalls
 from fairlead_agent.effects import HostFailure
 from fairlead_wire.kubernetes.encryption import ENCRYPTED_PREFIX, IDENTITY_KEY_ID, get_value_prefix
 
@@ -44,7 +44,7 @@ async def rewrite_secrets(calls: RetryingCalls, key_prefix: str, key_id: str) ->
 
 
 async def _has_secrets(calls: RetryingCalls) -> bool:
-    return bool((await calls.list_secrets("limit=1")).get("items"))
+    return bool((await calls.api.read(f"{SECRETS}?limit=1")).get("items"))
 
 
 async def _list_pages(calls: RetryingCalls, root: bytes) -> AsyncIterator[list[bytes]]:

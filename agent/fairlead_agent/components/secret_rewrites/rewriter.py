@@ -6,10 +6,11 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fairlead_agent.components.secret_rewrites.calls import RetryingCalls, Sleep
+from fairlead_agent.components.secret_rewrites.calls import RetryingCalls
 from fairlead_agent.components.secret_rewrites.encryption import rewrite_secrets
 from fairlead_agent.components.secret_rewrites.tokens import renew_token_secrets
 from fairlead_agent.http_client import HttpClient
+from fairlead_agent.kubernetes.client import Sleep
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import Assignment
 

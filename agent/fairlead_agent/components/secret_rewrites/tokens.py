@@ -7,12 +7,9 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode, urlsafe_b64decode
-from collections.abc import AsyncIterator
 from math import inf
-from typing import Any
-from urllib.parse import urlencode
 
-from fairlead_agent.components.secret_rewrites.calls import RetryingCalls
+from fairlead_agent.components.secret_rewrites.calls import SECRETS, RetryingCalls
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.timeouts import scale_timeout
 
@@ -43,10 +40,10 @@ async def renew_token_secrets(calls: RetryingCalls, key_id: str) -> None:
 async def _remove_outdated_tokens(calls: RetryingCalls, key_id: str) -> list[str]:
     """Remove each token of another key, and return the names of all Secrets that are waiting for a new token."""
     outdated = []
-    async for secret in _list_token_secrets(calls):
+    async for secret in calls.api.list_items(SECRETS, limit=PAGE_SIZE, fieldSelector=_SELECTOR):
         metadata = secret["metadata"]
         token = secret.get("data", {}).get("token", "")
-        if read_signing_key_id(token) != key_id:
+        if "deletionTimestamp" not in metadata and read_signing_key_id(token) != key_id:
             outdated.append(f"{metadata['namespace']}/{metadata['name']}")
             if token:
                 await calls.patch_secret(metadata["namespace"], metadata["name"], {"data": {"token": None}})
@@ -60,17 +57,3 @@ def read_signing_key_id(encoded_token: str) -> str:
         return str(json.loads(urlsafe_b64decode(header + b"=="))["kid"])
     except (ValueError, LookupError, TypeError, RecursionError):
         return ""
-
-
-async def _list_token_secrets(calls: RetryingCalls) -> AsyncIterator[dict[str, Any]]:
-    """Yield the token Secrets that are not being deleted."""
-    position = ""
-    while True:
-        page = await calls.list_secrets(
-            urlencode({"fieldSelector": _SELECTOR, "limit": PAGE_SIZE, "continue": position})
-        )
-        for secret in page.get("items") or ():
-            if "deletionTimestamp" not in secret["metadata"]:
-                yield secret
-        if not (position := page["metadata"].get("continue", "")):
-            return
