@@ -30,6 +30,7 @@ class FakeApiServer:
     def __init__(self):
         self.collections = {path: {} for path in COLLECTIONS}
         self.failures = {}
+        self.message = "etcdserver: request timed out"
         self.writes = []
 
     def add(self, collection, kind, name, annotations=(), manager="fairlead", owner="", **content):
@@ -51,7 +52,7 @@ class FakeApiServer:
     async def request(self, method, target, *_):
         path, _, query = target.partition("?")
         if status := self.failures.get((method, path)):
-            return status, json.dumps({"message": "etcdserver: request timed out", "metadata": {}})
+            return status, json.dumps({"message": self.message, "metadata": {}})
         if method != "GET":
             self.writes.append((method, path))
             return 200, "{}"
@@ -122,6 +123,17 @@ async def test_every_restored_binding_gets_its_current_subjects(api):
         desired.append(ObjectSpec.from_manifest(f"rolebinding/shop/{name}", path, manifest))
     await api.reconcile(*desired)
     assert api.writes == [("PATCH", spec.path) for spec in desired]
+
+
+async def test_starting_api_server_does_not_leave_a_binding_outdated(api):
+    path = api.add(BINDINGS, "RoleBinding", "team", {OWNER: "tenants"})
+    spec = ObjectSpec.from_manifest("rolebinding/shop/team", path, json.dumps(api.collections[BINDINGS][path]))
+    api.failures["PATCH", path] = 403
+    api.message = "the namespace is being terminated"
+    await api.reconcile(spec)
+    api.message = "not yet ready to handle request"
+    with pytest.raises(HostFailure):
+        await api.reconcile(spec)
 
 
 async def test_token_of_a_dropped_key_in_a_users_secret_is_renewed(api):
