@@ -20,7 +20,8 @@ from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.removal import remove_own_tree
 from fairlead_agent.http_client import JSON_TYPE, HttpClient, extract_error_message, shorten_to_line
-from fairlead_agent.kubernetes.client import MERGE_TYPE
+from fairlead_agent.kubernetes.client import MERGE_TYPE, KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.volumes.backup_copies import BackupCopies
 from fairlead_agent.volumes.containers import JOB_LABEL, remove_container
@@ -180,10 +181,11 @@ class VolumeCommands:
         if not _ALLOWED_REQUEST.fullmatch(f"{request.method} {request.target}"):
             raise HostFailure(f"{request.method} {request.target} is not a request about a volume")
         content_type = MERGE_TYPE if request.method == "PATCH" else JSON_TYPE
-        status, body = await self.apiserver.request(
-            request.method, request.target, request.body.encode() or None, content_type
-        )
-        return Result(code=status, output=body if 200 <= status < 300 else extract_error_message(body))
+        try:
+            body = await KubernetesApi(self.apiserver).send(request.method, request.target, request.body, content_type)
+        except ApiFailure as failure:
+            return Result(code=failure.status, output=extract_error_message(failure.body))
+        return Result(code=200, output=body)
 
     async def _run_hook(self, request: volumes_pb2.ExecInContainer, assignment: Assignment) -> Result:
         """Run a command through the CRI, and return only its exit code. Its output can contain secrets."""

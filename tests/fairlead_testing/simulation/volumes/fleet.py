@@ -211,7 +211,9 @@ class _VolumeAgent(ReviewLister):
         await asyncio.sleep(self._server.delay())
         return result
 
-    async def request(self, method: str, target: str, body: bytes | None, content_type: str) -> tuple[int, str]:
+    async def request(
+        self, method: str, target: str, body: bytes | None, content_type: str, accept: str = ""
+    ) -> tuple[int, str]:
         if not self._is_serving():
             return 0, "connection refused"
         status, item = self._fleet.kubernetes.respond(method, target, body and json.loads(body))
