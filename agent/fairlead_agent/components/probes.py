@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import ssl
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -17,10 +16,11 @@ import urllib3
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile, describe_connection_error
 from fairlead_agent.effects import ProbeResult
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.http_client import extract_error_message, shorten_to_line
+from fairlead_agent.http_client import decode_object, extract_error_message, shorten_to_line
 from fairlead_agent.machine.instructions import PROBE_TIMEOUT_SECONDS
 from fairlead_agent.machine.liveness import KUBELET_HEALTH_PORT
 from fairlead_agent.machine.outcomes import NodeStatus
+from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
 from fairlead_wire.protocol.conditions import MISSING_CNI, NODE_CONDITIONS, TAINTS, join_items
 from fairlead_wire.protocol.task import Probe, ProbeKind
 
@@ -150,14 +150,13 @@ class HostProber:
 
 def check_node_ready(body: str) -> ProbeResult:
     """Return a healthy result if the Node in this JSON is Ready and has a pod CIDR, or else what is missing."""
-    try:
-        node = json.loads(body)
-        conditions: list[dict[str, Any]] = node["status"]["conditions"]
-    except (ValueError, KeyError, TypeError):
+    node = decode_object(body)
+    conditions = get_list(node, "status", "conditions")
+    if not conditions:
         return ProbeResult(False, "the Node has not reported its status yet")
-    ready = next((condition for condition in conditions if condition.get("type") == "Ready"), {})
+    ready: Mapping[str, str] = next((item for item in conditions if item.get("type") == "Ready"), {})
     if ready.get("status") == "True":
-        if node.get("spec", {}).get("podCIDR"):
+        if get_field(node, "spec", "podCIDR"):
             return ProbeResult(True)
         return ProbeResult(False, _NO_POD_CIDR, responded=True)
     details = ": ".join(filter(None, (ready.get("reason", ""), ready.get("message", "")))) or "no Ready condition yet"
@@ -183,23 +182,22 @@ def _describe_http_failure(url: str, status: int, body: str) -> str:
 
 def parse_node_status(body: str) -> NodeStatus | None:
     """Return the status of the Node in this JSON, or None if the JSON is not a Node."""
-    try:
-        node = json.loads(body)
-        metadata = node["metadata"]
-        spec = node.get("spec", {})
-        leases = [
-            value for key, value in metadata.get("annotations", {}).items() if key.endswith(_FLANNEL_ANNOTATION_SUFFIX)
-        ]
-        return NodeStatus(
-            uid=metadata["uid"],
-            has_pod_cidr=bool(spec.get("podCIDR")),
-            has_flannel_lease=bool(leases),
-            conditions={**_read_conditions(node), TAINTS: join_items(_list_user_taints(spec))},
-            wireguard_key=next((match[1] for lease in leases if (match := _WIREGUARD_KEY.search(lease))), ""),
-            tunnel_address=_read_tunnel_address(metadata.get("annotations", {})),
-        )
-    except (ValueError, KeyError, TypeError):
+    node = decode_object(body) or {}
+    metadata = get_map(node, "metadata")
+    if "uid" not in metadata:
         return None
+    spec = node.get("spec", {})
+    leases = [
+        value for key, value in metadata.get("annotations", {}).items() if key.endswith(_FLANNEL_ANNOTATION_SUFFIX)
+    ]
+    return NodeStatus(
+        uid=metadata["uid"],
+        has_pod_cidr=bool(spec.get("podCIDR")),
+        has_flannel_lease=bool(leases),
+        conditions={**_read_conditions(node), TAINTS: join_items(_list_user_taints(spec))},
+        wireguard_key=next((match[1] for lease in leases if (match := _WIREGUARD_KEY.search(lease))), ""),
+        tunnel_address=_read_tunnel_address(metadata.get("annotations", {})),
+    )
 
 
 def _read_tunnel_address(annotations: Mapping[str, str]) -> str:

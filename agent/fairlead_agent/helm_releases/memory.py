@@ -8,11 +8,13 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Collection
-from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from fairlead_agent.helm_releases.records import Run
+from fairlead_agent.http_client import decode_object
 from fairlead_wire.kubernetes.helm_releases import HelmRelease
+from fairlead_wire.kubernetes.object_fields import get_map
 from fairlead_wire.util.atomic_files import write_private
 
 _log = logging.getLogger(__name__)
@@ -23,13 +25,10 @@ class RunMemory:
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
-        self._cluster_id = ""
-        self._has_ended: dict[str, bool] = {}
+        content = _read_file(file) if file is not None else {}
+        self._cluster_id = content.get("cluster_id", "")
+        self._has_ended: dict[str, bool] = dict(get_map(content, "has_ended"))
         """Whether the run had ended, by change ID."""
-        with suppress(OSError, ValueError, TypeError, KeyError):
-            if file is not None:
-                content = json.loads(file.read_bytes())
-                self._cluster_id, self._has_ended = content["cluster_id"], dict(content["has_ended"])
 
     def is_behind(self, cluster_id: str, release: HelmRelease, run: Run | None) -> bool:
         """Return whether the cluster's record is older than one that the agent has seen for the assigned change."""
@@ -52,3 +51,15 @@ class RunMemory:
                 write_private(self._file, json.dumps({"cluster_id": cluster_id, "has_ended": has_ended}).encode())
         except OSError as error:
             _log.warning("cannot save %s: %s", self._file, error.strerror)
+
+
+def _read_file(file: Path) -> dict[str, Any]:
+    try:
+        content = decode_object(file.read_text(errors="replace"))
+    except FileNotFoundError:
+        return {}
+    except OSError:
+        content = None
+    if content is None:
+        _log.warning("cannot read %s, so releases will not notice an earlier manual restore of etcd", file)
+    return content or {}

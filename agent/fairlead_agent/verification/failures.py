@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import re
-from contextlib import suppress
 
 from fairlead_agent.effects import HostFailure
-from fairlead_agent.http_client import extract_error_message, shorten_to_line
+from fairlead_agent.http_client import decode_object, extract_error_message, shorten_to_line
 from fairlead_agent.runtime.temporary import ProcessState
 from fairlead_agent.verification.tasks import APISERVER
 
@@ -89,8 +87,7 @@ def _find_error_line(log: str) -> str:
     lines = [line.strip() for line in log.splitlines() if line.strip()]
     errors = [line for line in lines if line.startswith(_ERROR_PREFIXES)]
     line = (errors or lines or [""])[-1].removeprefix("Error: ")
-    with suppress(ValueError, KeyError, TypeError):
-        entry = json.loads(line)
+    if "msg" in (entry := decode_object(line) or {}):
         line = f"{entry['msg']}: {entry['error']}" if "error" in entry else str(entry["msg"])
     return shorten_to_line(line).rstrip(".")
 
@@ -125,11 +122,7 @@ def _find_startup_error(log: str) -> str:
 def _parse_json_error(line: str) -> str | None:
     """Return the message and the error of a JSON log line, or None if the line reports no error."""
     mentions_error = '"err' in line or '"fatal"' in line
-    if not line.startswith("{") or not mentions_error:
+    entry = decode_object(line) or {}
+    if not mentions_error or "msg" not in entry:
         return None
-    try:
-        entry = json.loads(line)
-        parts = (entry["msg"], str(entry.get("error") or entry.get("err") or ""))
-    except (ValueError, KeyError):
-        return None
-    return ": ".join(filter(None, parts))
+    return ": ".join(filter(None, (entry["msg"], str(entry.get("error") or entry.get("err") or ""))))

@@ -203,9 +203,11 @@ class BackupCopies:
                 idle_seconds += GUARD_SECONDS
             if idle_seconds > MAX_IDLE_SECONDS:
                 copy.failure = "the controller did not continue the backup"
-            with suppress(OSError, HostFailure):
+            try:
                 if await loop.run_in_executor(_THREADS, copy.measure_space) < 0:
                     copy.failure = _DISK_IS_FULL
+            except (OSError, HostFailure) as error:
+                copy.failure = f"cannot measure the free disk space: {error}"
         async with copy.lock:
             with suppress(RuntimeFailure):
                 await self.stop_restic(name)

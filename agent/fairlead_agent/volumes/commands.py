@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
@@ -50,6 +51,7 @@ _ALLOWED_REQUEST = re.compile(
     r"(/\w[\w.-]*)?(\?dryRun=All)?"
 )
 _CRI_EXEC = "/runtime.v1.RuntimeService/ExecSync"
+_log = logging.getLogger(__name__)
 
 
 @dataclass
@@ -72,12 +74,14 @@ class VolumeCommands:
 
     async def remove_leftovers(self) -> None:
         """End the jobs of an earlier agent process. Call this before the first command."""
-        with suppress(RuntimeFailure, OSError):
+        try:
             self.freezer.thaw_all()
             if self.paths.resolve(CACHE_DIRECTORY).exists():
                 await self.restic.runtime.remove_labelled(f"{JOB_LABEL}=true")
                 for path in (JOBS_DIRECTORY, CACHE_DIRECTORY):
                     await asyncio.to_thread(remove_own_tree, self.paths.resolve(path))
+        except (RuntimeFailure, OSError) as error:
+            _log.warning("cannot end the volume jobs of an earlier agent process: %s", error)
         with suppress(OSError):
             self.backup_copies.remove_leftovers()
 

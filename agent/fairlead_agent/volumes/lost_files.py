@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from fairlead.agent.v1 import volumes_pb2
+from fairlead_agent.http_client import decode_object
 
 ERRORS_FILE = "errors"
 ENTRYPOINT = ("/bin/sh", "-c", f'exec /bin/sh /usr/local/bin/run-restic "$@" 2>/cache/{ERRORS_FILE}', "sh")
@@ -49,10 +49,7 @@ def _parse_lost_names(lines: Iterable[str]) -> set[str]:
     count = 0
     ending = "restic was interrupted"
     for line in lines:
-        try:
-            entry = dict(json.loads(line))
-        except (ValueError, TypeError):
-            continue  # a warning
+        entry = decode_object(line) or {}  # A warning is plain text.
         if entry.get("message_type") == "exit_error":
             ending = entry["message"]
         elif entry.get("message_type") == "error":

@@ -31,6 +31,7 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.restore.stopping import ETCD
 from fairlead_agent.machine.view import View
 from fairlead_agent.runtime.port import ContainerStatus
+from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.assignment import Assignment
 
 STARTUP_INTERVAL_SECONDS, STARTUP_CHECKS, INTERVAL_SECONDS = 1.0, 60, 15.0
@@ -208,11 +209,12 @@ def _query_peer_blocking(paths: HostPaths, url: str) -> PeerInfo | None:
         endpoint = Endpoint(address.hostname or "", address.port or 0, ca=ETCD_CA, certificate=ETCD_CERTIFICATE)
         with closing(HttpPools(paths)) as pools:
             response = pools.get_pool(endpoint).request("GET", "/members", timeout=_TIMEOUT_SECONDS, redirect=False)
-        cluster_id = response.headers.get("X-Etcd-Cluster-ID", "")
-        if response.status != 200 or cluster_id in ("", "0"):
-            return None
         members = json.loads(response.data)
-        voters = tuple(item["peerURLs"][0] for item in members if not item.get("isLearner"))
-        return PeerInfo(cluster_id, voters, tuple(item["peerURLs"][0] for item in members if item.get("isLearner")))
-    except (MissingFile, urllib3.exceptions.HTTPError, ssl.SSLError, OSError, ValueError, LookupError, TypeError):
+    except (MissingFile, urllib3.exceptions.HTTPError, ssl.SSLError, OSError, ValueError):
         return None
+    cluster_id = response.headers.get("X-Etcd-Cluster-ID", "")
+    is_member_list = isinstance(members, list) and all(get_list(item, "peerURLs") for item in members)
+    if response.status != 200 or cluster_id in ("", "0") or not is_member_list:
+        return None
+    voters = tuple(item["peerURLs"][0] for item in members if not item.get("isLearner"))
+    return PeerInfo(cluster_id, voters, tuple(item["peerURLs"][0] for item in members if item.get("isLearner")))
