@@ -42,6 +42,11 @@ def test_every_object_is_found_as_kubernetes_reads_it():
     assert data == {"operator": "=", "expires": "2030-13-45", "nested": "---\nkind: Secret\n"}
 
 
+def test_an_alias_refers_to_the_latest_anchor_of_its_name():
+    (item,) = parse_objects("{kind: ConfigMap, metadata: {name: &x a}, data: {b: *x, c: &x new, d: *x}}", "shop")
+    assert item.content["data"] == {"b": "a", "c": "new", "d": "new"}
+
+
 def test_an_object_keeps_its_identity_in_another_api_version():
     versions = ("a.example/v1", "a.example/v2", "b.example/v1")
     manifest = "\n---\n".join(f"{{apiVersion: {version}, kind: A, metadata: {{name: a}}}}" for version in versions)
