@@ -70,6 +70,13 @@ async def test_abandoned_copy_frees_its_disk_space_and_memory(agent, tmp_path, m
     assert not copy.tree._copied
 
 
+async def test_copy_is_deleted_if_its_free_space_is_unknown(agent, tmp_path):
+    [copy] = agent.backup_copies._copies.values()
+    copy.measure_space = Mock(side_effect=OSError)
+    await asyncio.wait_for(copy.guard, 10)
+    assert not list(tmp_path.glob("volumes/.fairlead/*"))
+
+
 async def test_pass_leaves_the_default_threads_free(agent, monkeypatch):
     threads = ThreadPoolExecutor(1)
     asyncio.get_running_loop().set_default_executor(threads)
