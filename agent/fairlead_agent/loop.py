@@ -46,7 +46,8 @@ from fairlead_agent.session.reporter import Reporter
 from fairlead_agent.worker import Worker
 from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.assignment import Assignment
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME, decode_members
+from fairlead_wire.protocol.etcd_members import decode_members
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.util.backoff import generate_delays
 
 _log = logging.getLogger(__name__)
@@ -126,7 +127,7 @@ class AgentLoop:
 
     def list_etcd_members(self) -> tuple[str, ...]:
         """Return the names of the etcd members as last reported, or none if they are unknown."""
-        state = self.view.objects.get(MEMBERS_OBJECT_NAME)
+        state = self.view.objects.get(EtcdMembership.name)
         return tuple(member.name for member in decode_members(state.payload)) if state is not None else ()
 
     async def assign(self, assignment: Assignment, request: str = "") -> None:

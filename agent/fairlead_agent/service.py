@@ -20,7 +20,6 @@ from functools import partial
 from pathlib import Path
 
 from fairlead_agent import logs
-from fairlead_agent.components.admission import ApiCalls
 from fairlead_agent.components.condition_monitor import ConditionMonitor, connect_to_apiserver
 from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_maintenance import EtcdMaintainer
@@ -56,7 +55,6 @@ from fairlead_agent.firewall.boot_firewall import LEAK_GUARD_UNIT, BootFirewall
 from fairlead_agent.firewall.leak_guard import LeakGuard
 from fairlead_agent.firewall.node_firewall import NodeFirewallReconciler
 from fairlead_agent.firewall.pod_firewall import PodFirewallReconciler
-from fairlead_agent.helm_releases.api import KubernetesApi
 from fairlead_agent.helm_releases.container import ContainerHelm
 from fairlead_agent.helm_releases.memory import RunMemory
 from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler, read_agent_credentials
@@ -73,6 +71,7 @@ from fairlead_agent.host.pod_attachments import AttachmentReader
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
 from fairlead_agent.host.unused_files import UnusedFileCleaner
 from fairlead_agent.host.usage import UsageMeter
+from fairlead_agent.http_client import HttpClient
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
@@ -92,6 +91,7 @@ from fairlead_agent.inspection import disks
 from fairlead_agent.inspection.host_inspection import HostInspection
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.journal import Journal
+from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
@@ -129,10 +129,10 @@ from fairlead_agent.volumes.restic import ResticRunner
 from fairlead_agent.worker import Worker
 from fairlead_wire.errors import Refused
 from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
-from fairlead_wire.kubernetes import helm_releases
-from fairlead_wire.protocol import draining, usage
+from fairlead_wire.protocol import usage
 from fairlead_wire.protocol.docker_calls import RELAY_TARGET
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 from fairlead_wire.util.heap import limit_arenas
 from fairlead_wire.util.supervisor import Supervisor, Work
@@ -268,7 +268,7 @@ class _Agent:
     containerd: HostContainerd
     network_repair: PodNetworkRepair
     ingress: IngressMonitor
-    apiserver: ApiCalls
+    apiserver: HttpClient
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, supervisor: Supervisor) -> _Agent:
@@ -391,7 +391,9 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
     )
     exit_stack.push_async_callback(releases.close)
     objects = ObjectRouter(
-        cluster, {"etcd": members, draining.KIND: drains, helm_releases.KIND: releases}, {draining.KIND: drains}
+        cluster,
+        {EtcdMembership.kind: members, NodeDrain.kind: drains, HelmTarget.kind: releases},
+        {NodeDrain.kind: drains},
     )
     usage_meter = UsageMeter(
         paths,

@@ -25,8 +25,8 @@ from fairlead_testing.simulation.network import Peer, SimulatedChannel
 from fairlead_testing.simulation.schedule import Schedule, SpecOptions
 from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.user import CALL_TIMEOUT_SECONDS, CLUSTER, Intent
-from fairlead_wire.protocol.draining import build_drain_name
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.object_targets import NodeDrain
 
 pytestmark = pytest.mark.slow
 NAMES = ["lab-1", "lab-2", "lab-3", "lab-4"]
@@ -68,7 +68,7 @@ class RebootScenario:
         server.reboot(DOWNTIME_SECONDS)
 
     def list_drained(self) -> list[str]:
-        return [name for name in NAMES if f"/{build_drain_name(name)}" in self.fleet.objects.manifests]
+        return [name for name in NAMES if NodeDrain(name).path in self.fleet.objects.manifests]
 
     @property
     def rolling(self) -> RollingOperation | None:

@@ -40,9 +40,6 @@ _POLICY_DENIED = re.compile(r"(?:AdmissionPolicy|policy) '([^']+)'(?: with bindi
 _POLICY_BROKEN = re.compile("compilation error|failed to configure (binding|policy)")
 
 
-ApiCalls = HttpClient
-
-
 @dataclass(frozen=True)
 class _Rejecter:
     """The webhook or policy that rejected a test pod. `resource` is "TYPE/NAME" as kubectl accepts it."""

@@ -21,7 +21,8 @@ from fairlead_agent.kubernetes.client import KubernetesApi, unless_missing
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.assignment import ObjectSpec
-from fairlead_wire.protocol.draining import PodLeft, describe_remaining_pods, parse_node_name
+from fairlead_wire.protocol.draining import PodLeft, describe_remaining_pods
+from fairlead_wire.protocol.object_targets import NodeDrain
 
 CORDON_ANNOTATION = "fairlead/drained"
 """Marks a Node that an assignment cordoned for a drain. Only such a Node is uncordoned afterward."""
@@ -64,7 +65,7 @@ class NodeDrainer:
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
         """Run one drain pass for an assignment, which repeats it until the Node is empty."""
-        node = parse_node_name(spec.path)
+        node = NodeDrain.from_path(spec.path).node
         try:
             live = await self._api.get(_build_node_path(node))
             if live is None:
@@ -83,7 +84,7 @@ class NodeDrainer:
 
     async def remove(self, path: str) -> ApplyResult:
         """Uncordon a Node after a drain, unless it was already cordoned before the drain."""
-        node = parse_node_name(path)
+        node = NodeDrain.from_path(path).node
         try:
             live = await self._api.get(_build_node_path(node))
             if live and _is_marked(live):

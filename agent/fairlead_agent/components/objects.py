@@ -28,7 +28,8 @@ from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.kubernetes.managed_keys import MANAGED_KEYS, read_managed_keys
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_list
 from fairlead_wire.kubernetes.prune_rules import KEPT_BECAUSE
-from fairlead_wire.protocol.assignment import PATCH_PREFIX, ObjectSpec
+from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.object_targets import PatchedObject
 
 _STATUSES_WITHOUT_VALUES = (401, 404, 408, 409, 410, 429)
 """The responses that never quote the values of an object."""
@@ -64,7 +65,7 @@ class KubernetesApplier:
 
         An object that is only patched must already exist.
         """
-        if spec.name.startswith(PATCH_PREFIX):
+        if isinstance(spec.target, PatchedObject):
             return await self._patch(spec.path, json.loads(spec.manifest))
         marks = get_object_policy(spec)
         try:

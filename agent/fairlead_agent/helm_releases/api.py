@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import quote
 
-from fairlead_agent.kubernetes.client import KubernetesApi as KubernetesApi
+from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_wire.kubernetes.object_fields import get_list
 
 

@@ -48,8 +48,9 @@ from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview
-from fairlead_wire.kubernetes.helm_releases import HelmRelease, get_helm_release, is_helm_release, parse_request
+from fairlead_wire.kubernetes.helm_releases import HelmRelease, get_helm_release, parse_request
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, ObservationReason
+from fairlead_wire.protocol.object_targets import HelmTarget
 
 RETRY_SECONDS, ASSIGNMENT_POLL_SECONDS = 3.0, 0.5
 _log = logging.getLogger(__name__)
@@ -202,7 +203,8 @@ class HelmReleaseReconciler:
         self._verdicts[release.key] = (release.change_id, verdict)
 
     def _list_assigned(self) -> list[HelmRelease]:
-        releases = (get_helm_release(spec) for spec in self._get_assignment().objects if is_helm_release(spec.name))
+        specs = self._get_assignment().objects
+        releases = (get_helm_release(spec) for spec in specs if isinstance(spec.target, HelmTarget))
         return sorted(releases, key=lambda release: release.position)
 
     def _wait_for_earlier(self, release: HelmRelease) -> ApplyResult | None:

@@ -19,7 +19,7 @@ from weakref import WeakKeyDictionary
 
 from fairlead_wire.kubernetes.annotations import OWNER
 from fairlead_wire.protocol.assignment import ObjectSpec
-from fairlead_wire.protocol.object_targets import HelmTarget, decode_target
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.protocol.task import to_canonical_json
 
 KIND = HelmTarget.kind
@@ -135,11 +135,6 @@ def build_restore_mark(release: HelmRelease) -> dict[str, Any]:
     """Return the part of a release's Secret that keeps agents from performing the assigned change."""
     data = {RESTORED_KEY: base64.b64encode(release.change_id.encode()).decode()}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": release.run_secret_name}, "data": data}
-
-
-def is_helm_release(name: str) -> bool:
-    """Return whether the name of an assigned object, or of its removal, is that of a release."""
-    return isinstance(decode_target(name), HelmTarget)
 
 
 def parse_request(manifest: str) -> HelmReleaseRequest:

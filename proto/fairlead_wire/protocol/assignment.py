@@ -28,8 +28,6 @@ from fairlead_wire.protocol.task import (
 CONNECTIVITY_CHECK_PORT = 7074
 """The port in the pod network on which each agent accepts the connectivity checks of other agents."""
 
-PATCH_PREFIX = f"{PatchedObject.kind}/"
-
 
 class RemovalKind(StrEnum):
     """What an agent must remove: a component's container, a Kubernetes object or Fairlead's traces on the host."""

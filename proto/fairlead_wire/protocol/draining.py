@@ -13,7 +13,6 @@ from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.task import to_canonical_json
 
-KIND = NodeDrain.kind
 MAX_LISTED_PODS = 3
 """The maximum number of pods that a message names."""
 
@@ -33,23 +32,13 @@ class PodLeft:
     has_empty_dir: bool = False
 
 
-def build_drain_name(node: str) -> str:
-    """Return the name under which the request to drain a Node is assigned to a control plane node's agent."""
-    return NodeDrain(node).name
-
-
 def build_drain_spec(node: str, occasion: str) -> ObjectSpec:
     """Return the request that makes a control plane node's agent keep a Node cordoned and drained.
 
     `occasion` distinguishes this drain from an earlier, completed drain of the same Node.
     """
-    name = NodeDrain(node).name
-    return ObjectSpec.from_manifest(name, f"/{name}", to_canonical_json({"occasion": occasion}))
-
-
-def parse_node_name(path: str) -> str:
-    """Return the node name from the path or name of a drain object."""
-    return path.rpartition("/")[2]
+    drain = NodeDrain(node)
+    return ObjectSpec.from_manifest(drain.name, drain.path, to_canonical_json({"occasion": occasion}))
 
 
 def describe_remaining_pods(pods: Sequence[PodLeft]) -> str:

@@ -14,8 +14,6 @@ from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.task import to_canonical_json
 
-MEMBERS_OBJECT_NAME = EtcdMembership.name
-
 
 @dataclass(frozen=True)
 class Member:

@@ -41,6 +41,15 @@ class NodeDrain:
     def name(self) -> str:
         return f"{self.kind}/node/{self.node}"
 
+    @property
+    def path(self) -> str:
+        return f"/{self.name}"
+
+    @staticmethod
+    def from_path(path: str) -> NodeDrain:
+        """Return the drain that has this path in an object or a removal."""
+        return NodeDrain(path.rpartition("/")[2])
+
 
 @dataclass(frozen=True, slots=True)
 class HelmTarget:

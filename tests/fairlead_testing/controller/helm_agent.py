@@ -16,16 +16,15 @@ from fairlead_testing.controller.fake_agent import AgentSession, FakeAgent, repo
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview
 from fairlead_wire.kubernetes.helm_releases import (
-    KIND,
     HelmRelease,
     HelmReleaseAction,
     get_helm_release,
-    is_helm_release,
     parse_request,
 )
 from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason
 from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.protocol.task import TaskState
 
 
@@ -52,7 +51,7 @@ class HelmAgent(FakeAgent):
     @property
     def releases(self) -> dict[str, HelmRelease]:
         """The assigned releases by "NAMESPACE/NAME"."""
-        releases = (get_helm_release(spec) for spec in self.assigned.objects if is_helm_release(spec.name))
+        releases = (get_helm_release(spec) for spec in self.assigned.objects if isinstance(spec.target, HelmTarget))
         return {release.key: release for release in releases}
 
     @asynccontextmanager
@@ -63,7 +62,7 @@ class HelmAgent(FakeAgent):
 
     def build_report(self, assignment: Assignment) -> Iterator[Observation]:
         for item in report_all_healthy(assignment):
-            outcome = self.outcomes.get(item.name.removeprefix(f"{KIND}/"))
+            outcome = self.outcomes.get(item.name.removeprefix(f"{HelmTarget.kind}/"))
             yield replace(item, **vars(outcome)) if outcome else item
 
     async def report(self, server: FleetServer, key: str, outcome: Outcome) -> None:
@@ -71,7 +70,7 @@ class HelmAgent(FakeAgent):
         assert self._session is not None
 
         def count_events() -> int:
-            place = (self.facts.hostname, f"{KIND}/{key}")
+            place = (self.facts.hostname, f"{HelmTarget.kind}/{key}")
             events = server.store.now(lambda stored: stored.events.list_for_component(*place))
             return sum(event.kind == f"object-{outcome.state.word}" for event in events)
 

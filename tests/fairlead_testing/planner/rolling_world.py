@@ -12,7 +12,7 @@ from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.reboot import start_reboot
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Observation, Subject
-from fairlead_wire.protocol.draining import KIND, parse_node_name
+from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.task import TaskSpec, TaskState
 
 OLD_VERSION, NEW_VERSION = "v1.36.8", "v1.37.2"
@@ -68,7 +68,7 @@ class RollingWorld(World):
     def list_cordoned(self) -> set[str]:
         """Return the names of the nodes that any control plane node is assigned to drain."""
         specs = (spec for assignment in self.assignments.values() for spec in assignment.objects)
-        return {parse_node_name(spec.name) for spec in specs if spec.name.startswith(f"{KIND}/")}
+        return {spec.target.node for spec in specs if isinstance(spec.target, NodeDrain)}
 
     def run_until(self, is_reached: Callable[[], bool] = lambda: False, max_rounds: int = 300) -> None:
         """Run rounds until a condition holds, or else until nothing changes."""
@@ -93,7 +93,7 @@ class RollingWorld(World):
             yield Observation(Subject.ACTION, action.kind.value, action.digest, TaskState.COMPLETED)
 
     def _simulate_object(self, spec: ObjectSpec) -> Iterable[Observation]:
-        if spec.name.startswith(f"{KIND}/") and parse_node_name(spec.name) in self.undrainable:
+        if isinstance(spec.target, NodeDrain) and spec.target.node in self.undrainable:
             yield Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.PENDING, "cannot evict pod shop/web")
         else:
             yield from super()._simulate_object(spec)

@@ -19,8 +19,8 @@ from fairlead_controller.plan.status.progress import Progress, compute_progress
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.planner.fake_etcd import FakeEtcd
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Observation, Subject
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.task import TaskSpec, TaskState
 
 ZONE = """\
@@ -244,7 +244,7 @@ class World:
         return (TaskState.HEALTHY, "") if member.is_voter else (TaskState.STARTING, "a learner is not ready")
 
     def _simulate_object(self, spec: ObjectSpec) -> Iterable[Observation]:
-        if spec.name != MEMBERS_OBJECT_NAME:
+        if spec.name != EtcdMembership.name:
             yield Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.HEALTHY)
             return
         result = self.etcd.apply(

@@ -18,8 +18,8 @@ from fairlead_testing.simulation.engine import SimulatedEngine
 from fairlead_testing.simulation.process import SimulatedProcess
 from fairlead_testing.simulation.ticks import PROBE_TICK, TICK, round_up_to_tick
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.pod_runtimes import POD_CONTAINER_LABELS
 from fairlead_wire.protocol.task import Footprint, Probe
 
@@ -139,7 +139,7 @@ class SimulatedObjects:
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
         return await self._call_apiserver(
-            lambda: self.etcd.apply(spec) if spec.name == MEMBERS_OBJECT_NAME else self.objects.apply(spec)
+            lambda: self.etcd.apply(spec) if spec.name == EtcdMembership.name else self.objects.apply(spec)
         )
 
     async def remove(self, path: str) -> ApplyResult:

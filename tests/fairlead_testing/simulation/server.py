@@ -58,10 +58,10 @@ from fairlead_testing.simulation.secrets import SimulatedSecretRewriter
 from fairlead_testing.simulation.ticks import TICK, round_up_to_tick
 from fairlead_testing.simulation.trace import SimulationTrace
 from fairlead_wire.images.own_images import is_own_image
-from fairlead_wire.kubernetes import helm_releases
 from fairlead_wire.protocol.actions import Action
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Facts
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.security.channels import Credentials
 
@@ -226,7 +226,7 @@ class SimulatedServer:
         )
         objects = SimulatedObjects(self.objects, self.engine, self.process, self.delay, self.etcd)
         prober = SimulatedProber(health_model, lambda: self.probe_seconds)
-        router = ObjectRouter(objects, {helm_releases.KIND: parts.releases} if parts.releases else {})
+        router = ObjectRouter(objects, {HelmTarget.kind: parts.releases} if parts.releases else {})
         rewriter = SimulatedSecretRewriter(self.engine, self.process, self._report_rewrite)
 
         async def reconcile_objects(action: Action) -> None:

@@ -23,8 +23,9 @@ from fairlead_testing.controller.fake_agent import FakeAgent, enroll, report_all
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
-from fairlead_wire.protocol.draining import PodLeft, build_drain_name
+from fairlead_wire.protocol.draining import PodLeft
 from fairlead_wire.protocol.grpc_status import from_rpc_error
+from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.security.identity import generate_key
 
@@ -51,7 +52,7 @@ class RunningCluster:
             is_blocked = (
                 self.drain_blockers
                 and observation.subject is Subject.OBJECT
-                and observation.name == build_drain_name("web-1")
+                and observation.name == NodeDrain("web-1").name
             )
             yield (
                 Observation(

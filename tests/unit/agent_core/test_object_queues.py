@@ -19,7 +19,7 @@ from fairlead_wire.kubernetes.annotations import MANIFESTS, OWNER
 from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
 from fairlead_wire.protocol.assignment import ObjectSpec, Removal, RemovalKind, Subject
 from fairlead_wire.protocol.draining import build_drain_spec
-from fairlead_wire.protocol.etcd_members import MEMBERS_OBJECT_NAME
+from fairlead_wire.protocol.object_targets import EtcdMembership
 from fairlead_wire.protocol.task import TaskState
 
 pytestmark = pytest.mark.slow
@@ -198,7 +198,7 @@ def test_fast_api_server_gets_many_objects_per_round_of_the_loop(connect):
 def test_core_objects_do_not_wait_for_manifests(connect):
     async def main():
         manifests = [build_manifest("namespace/shop"), *build_manifests(100)]
-        core = [*build_node_patches(1), ObjectSpec.from_manifest(MEMBERS_OBJECT_NAME, "", "{}")]
+        core = [*build_node_patches(1), ObjectSpec.from_manifest(EtcdMembership.name, "", "{}")]
         drain = build_drain_spec("node-1", "")
         for hanging in (manifests, manifests[1:]):
             async with connect(SlowServer(0.1, hanging={spec.path for spec in hanging})) as agent:

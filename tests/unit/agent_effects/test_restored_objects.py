@@ -22,7 +22,7 @@ from fairlead_wire.kubernetes.annotations import (
 )
 from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.assignment import ObjectSpec
-from fairlead_wire.protocol.draining import build_drain_name
+from fairlead_wire.protocol.object_targets import NodeDrain
 
 RBAC = "rbac.authorization.k8s.io"
 GROUPS = {"Deployment": "apps", "ReplicaSet": "apps", "Job": "batch", "CronJob": "batch", "RoleBinding": RBAC}
@@ -184,7 +184,7 @@ def test_only_the_cordon_of_a_finished_drain_is_removed():
     drained = build("Node", {CORDON_ANNOTATION: "true"}, is_managed=False, spec={"unschedulable": True})
     assert summarize(plan([drained])) == [("PATCH", Effect.UNCORDON)]
     assert plan([build("Node", is_managed=False, spec={"unschedulable": True})]) == []
-    drain = ObjectSpec.from_manifest(build_drain_name("a"), drained.path, "{}")
+    drain = ObjectSpec.from_manifest(NodeDrain("a").name, drained.path, "{}")
     assert [*ObjectPlanner([drained], [drain], Reconciliation(), 0).plan()] == []
 
 

@@ -12,7 +12,7 @@ from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Observation, Subject
-from fairlead_wire.protocol.draining import build_drain_name
+from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.task import TaskState
 
 WORKERS, ONLY_THIRD = {"match": {"kind": "worker"}}, {"match": {"zone": "c"}}
@@ -45,7 +45,7 @@ def start_drain(world: World) -> None:
 
 def report_drain(world: World, message: str = "", state: TaskState = TaskState.PENDING) -> None:
     """Record the drain status that the control plane node's agent reports."""
-    [spec] = [spec for spec in world.assignments["id-lab-1"].objects if spec.name == build_drain_name("lab-2")]
+    [spec] = [spec for spec in world.assignments["id-lab-1"].objects if spec.name == NodeDrain("lab-2").name]
     world.record_observation("id-lab-1", Observation(Subject.OBJECT, spec.name, spec.digest, state, message))
 
 
@@ -80,7 +80,7 @@ def test_deselected_node_is_drained_and_uncordoned_if_reselected() -> None:
     world.apply(workers=WORKERS)
     world.perform(world.ready())
     assert {claim.node_id for claim in world.claims} == {"id-lab-1", "id-lab-2", "id-lab-3"}
-    assert [item.path for item in world.assignments["id-lab-1"].removals] == [f"/{build_drain_name('lab-2')}"]
+    assert [item.path for item in world.assignments["id-lab-1"].removals] == [NodeDrain("lab-2").path]
 
 
 def test_second_removal_of_node_drains_again() -> None:

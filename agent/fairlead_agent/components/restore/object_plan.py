@@ -32,13 +32,12 @@ from fairlead_wire.kubernetes.helm_releases import (
     HelmRelease,
     build_restore_mark,
     get_helm_release,
-    is_helm_release,
 )
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list, get_map
 from fairlead_wire.kubernetes.prune_rules import PRUNE, describe_data, find_keep_mark
 from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.assignment import ObjectSpec
-from fairlead_wire.protocol.draining import build_drain_name
+from fairlead_wire.protocol.object_targets import HelmTarget, NodeDrain
 
 _WORKLOADS = ("pods", "jobs.batch", "replicasets.apps")
 _ONE_TIME_KINDS = ("job/", "pod/")
@@ -142,7 +141,7 @@ class ObjectPlanner:
         """Yield the current manifests of restored objects, whose old versions may grant access or run old code."""
         for spec in self.desired:
             is_restored = get_object_policy(spec).owner and _identify(spec.path) in self._by_identity
-            if is_restored and not spec.name.startswith(_ONE_TIME_KINDS) and not is_helm_release(spec.name):
+            if is_restored and not spec.name.startswith(_ONE_TIME_KINDS) and not isinstance(spec.target, HelmTarget):
                 yield spec
 
     @cached_property
@@ -159,7 +158,7 @@ class ObjectPlanner:
 
     @cached_property
     def _releases(self) -> list[HelmRelease]:
-        return [get_helm_release(spec) for spec in self.desired if is_helm_release(spec.name)]
+        return [get_helm_release(spec) for spec in self.desired if isinstance(spec.target, HelmTarget)]
 
     def _select(self, resource: str) -> Iterator[RestoredObject]:
         return (item for item in self.objects if item.resource.name == resource)
@@ -317,9 +316,9 @@ class ObjectPlanner:
                 yield ObjectChange("PATCH", secret.path, {"data": {"token": None}}, Effect.RENEW, secret.name)
 
     def _uncordon(self) -> Iterator[ObjectChange]:
-        names = {spec.name for spec in self.desired}
+        targets = {spec.target for spec in self.desired}
         for node in self._select("nodes"):
-            if CORDON_ANNOTATION in get_annotations(node.content) and build_drain_name(node.name) not in names:
+            if CORDON_ANNOTATION in get_annotations(node.content) and NodeDrain(node.name) not in targets:
                 patch = {"metadata": {"annotations": {CORDON_ANNOTATION: None}}, "spec": {"unschedulable": None}}
                 yield ObjectChange("PATCH", node.path, patch, Effect.UNCORDON, node.name)
 

@@ -16,9 +16,10 @@ from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview
-from fairlead_wire.kubernetes.helm_releases import KIND, HelmRelease
+from fairlead_wire.kubernetes.helm_releases import HelmRelease
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
+from fairlead_wire.protocol.object_targets import HelmTarget
 
 PREVIEW_TIMEOUT_SECONDS = 40.0
 """For all releases of a plan together. It leaves time for the other checks before an older CLI's timeout."""
@@ -34,12 +35,12 @@ async def fetch_previews(
     if get_caller().role not in ADMINS:  # A template can read any Secret with `lookup`, and print it in an error.
         return {release.key: "only admins can run a chart against the cluster" for release in releases}
     writers = compute_cluster_diff(plan.state).staying
-    manifests = {spec.name: spec.manifest for node_diff in writers for spec in node_diff.desired.objects}
+    manifests = {spec.target: spec.manifest for node_diff in writers for spec in node_diff.desired.objects}
     results: dict[str, HelmReleasePreview | str] = {release.key: "the preview timed out" for release in releases}
     slots = asyncio.Semaphore(_CONCURRENT_PREVIEWS)
 
     async def fetch(key: str) -> None:
-        request = helm_pb2.PreviewRelease(manifest=manifests[f"{KIND}/{key}"], skips_install=skips_install)
+        request = helm_pb2.PreviewRelease(manifest=manifests[HelmTarget(key)], skips_install=skips_install)
         instruction = session_pb2.Instruction(preview_release=request)
         try:
             async with slots:
@@ -53,5 +54,5 @@ async def fetch_previews(
     is_slow = await build_slowness_check(deps.store, deps.sessions, plan.cluster)
     with suppress(TimeoutError):
         async with timeout_unless_slow(PREVIEW_TIMEOUT_SECONDS, is_slow):
-            await asyncio.gather(*(fetch(key) for key in results if f"{KIND}/{key}" in manifests))
+            await asyncio.gather(*(fetch(key) for key in results if HelmTarget(key) in manifests))
     return results

@@ -29,11 +29,11 @@ from fairlead_wire.errors import Problem, Refused
 from fairlead_wire.kubernetes.helm_previews import HelmReleasePreview, RemarkKind
 from fairlead_wire.kubernetes.helm_releases import (
     CHART_FILE_PREFIX,
-    KIND,
     RELEASE_FILE_PREFIX,
     HelmRelease,
     HelmReleaseAction,
 )
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.reasons import Reason
 
 
@@ -135,7 +135,7 @@ def _add_remarks(review: HelmReleaseReview, release: HelmRelease, preview: HelmR
         if remark.kind is RemarkKind.DATA_DELETED:
             review.deletions.append(clusters_pb2.DataDeletion(name=name, description=remark.message))
         else:
-            subject = remark.subject or f"{KIND}/{release.key}"
+            subject = remark.subject or HelmTarget(release.key).name
             review.impacts.append(Impact(ImpactKind(remark.kind), subject, f"{name} {remark.message}."))
 
 

@@ -99,11 +99,6 @@ def iter_core_objects(assignment: Assignment) -> Iterator[ObjectSpec]:
     return (spec for spec in assignment.objects if not get_object_policy(spec).owner)
 
 
-def is_drain(spec: ObjectSpec) -> bool:
-    """Return whether an object spec is a drain request."""
-    return isinstance(spec.target, NodeDrain)
-
-
 def is_exempt_from_removal(spec: ObjectSpec, desired_names: Collection[str]) -> bool:
     """Return whether a Kubernetes object that is no longer desired is left in place instead of being pruned.
 

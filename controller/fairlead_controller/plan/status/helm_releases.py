@@ -10,8 +10,8 @@ from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.status.addon_health import can_query_apiserver, rank_severity
-from fairlead_wire.kubernetes.helm_releases import KIND, is_helm_release
 from fairlead_wire.protocol.assignment import ObservationReason, Subject
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.protocol.task import TaskState
 
 _NO_REPORT = ObservedStatus(TaskState.PENDING, "waiting for a control plane node that can run Helm")
@@ -29,8 +29,9 @@ def compute_helm_release_statuses(state: ClusterState) -> Mapping[str, ObservedS
     writers = compute_cluster_diff(state).staying if reports else ()
     for node_diff in (diff for diff in writers if diff.desired.objects and can_query_apiserver(state, diff)):
         observed = state.get_observations(node_diff.node.id)
-        for spec in (spec for spec in node_diff.desired.objects if is_helm_release(spec.name)):
-            reports[spec.name.removeprefix(f"{KIND}/")].append(get_object_status(observed, spec))
+        for spec in node_diff.desired.objects:
+            if isinstance(spec.target, HelmTarget):
+                reports[spec.target.key].append(get_object_status(observed, spec))
     return {
         key: max(statuses, key=_rank_report, default=_NO_REPORT)
         for key, statuses in reports.items()
@@ -43,10 +44,12 @@ def find_hook_logs(state: ClusterState) -> dict[str, str]:
     logs = {}
     for node_diff in compute_cluster_diff(state).staying:
         observed = state.get_observations(node_diff.node.id)
-        for spec in (spec for spec in node_diff.desired.objects if is_helm_release(spec.name)):
+        for spec in node_diff.desired.objects:
+            if not isinstance(spec.target, HelmTarget):
+                continue
             report = observed.get((Subject.OBJECT, spec.name))
             if report is not None and report.log and report.hash == spec.digest:
-                logs[spec.name.removeprefix(f"{KIND}/")] = report.log
+                logs[spec.target.key] = report.log
     return logs
 
 

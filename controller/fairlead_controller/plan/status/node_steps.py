@@ -9,7 +9,7 @@ from fairlead_controller.model.cluster_state import NodeObservations
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.operation import Step
 from fairlead_controller.plan.catalog import REMOVAL_ORDER
-from fairlead_controller.plan.desired.objects import is_drain, iter_core_objects
+from fairlead_controller.plan.desired.objects import iter_core_objects
 from fairlead_controller.plan.observations import (
     ObservedStatus,
     get_object_status,
@@ -25,6 +25,7 @@ from fairlead_controller.plan.rollout.node_diff import (
     sort_for_replacement,
 )
 from fairlead_wire.protocol.assignment import Removal, RemovalKind
+from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.task import TaskSpec, TaskState
 
 WAITING = "waiting"
@@ -81,7 +82,7 @@ class NodeStepBuilder:
         statuses = [
             get_object_status(self._observed, spec)
             for spec in iter_core_objects(node_diff.current)
-            if not is_drain(spec)
+            if not isinstance(spec.target, NodeDrain)
         ]
         statuses += (
             get_removal_status(self._observed, removal)

@@ -26,8 +26,9 @@ from fairlead_testing.simulation.restore.node import EtcdNode
 from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME
 from fairlead_testing.simulation.schedule import Fault, Schedule
 from fairlead_testing.simulation.upgrade.scenario import change_spec
-from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, KIND, RELEASE_FILE_PREFIX, RUN_HOOKS
+from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, RELEASE_FILE_PREFIX, RUN_HOOKS
 from fairlead_wire.protocol.assignment import ObservationReason
+from fairlead_wire.protocol.object_targets import HelmTarget
 
 APP, DATABASE = "app", "database"
 TIMEOUT_SECONDS = 90
@@ -164,7 +165,9 @@ class ReleaseScenario(MixedScenario):
 
     def _find_object_mismatches(self, powered: list[EtcdNode]) -> Iterator[str]:
         """Leave the pseudo-objects of releases to `settle_charts`."""
-        return (mismatch for mismatch in super()._find_object_mismatches(powered) if f" {KIND}/" not in mismatch)
+        return (
+            mismatch for mismatch in super()._find_object_mismatches(powered) if f" {HelmTarget.kind}/" not in mismatch
+        )
 
 
 def build_chart_files(versions: Mapping[str, str]) -> dict[str, str]:

@@ -14,10 +14,11 @@ from fairlead_testing.simulation.restore.agent_parts import NodeLister
 from fairlead_testing.simulation.schedule import FAILING_VERBOSITY
 from fairlead_wire.protocol import draining
 from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.verification import RehearsalProblem, RehearsalReport, RehearsalRequest, VerificationReport
 
 EVICTION_SECONDS, REHEARSAL_SECONDS = 4.0, 3.0
-_DRAIN_PATH = f"/{draining.build_drain_name('')}"
+_DRAIN_PATH = NodeDrain("").path
 
 
 @dataclass
@@ -36,7 +37,7 @@ class DrainableObjects(FakeObjects):
         result = await super().apply(spec)
         if not spec.path.startswith(_DRAIN_PATH):
             return result
-        node, now = draining.parse_node_name(spec.path), asyncio.get_running_loop().time()
+        node, now = NodeDrain.from_path(spec.path).node, asyncio.get_running_loop().time()
         if node not in self.cordoned:
             self.cordoned[node] = now
             self.on_cordon(node)
@@ -48,8 +49,8 @@ class DrainableObjects(FakeObjects):
 
     async def remove(self, path: str) -> ApplyResult:
         if path.startswith(_DRAIN_PATH):
-            self.cordoned.pop(draining.parse_node_name(path), None)
-            self.drained.discard(draining.parse_node_name(path))
+            self.cordoned.pop(NodeDrain.from_path(path).node, None)
+            self.drained.discard(NodeDrain.from_path(path).node)
         return await super().remove(path)
 
 
