@@ -160,7 +160,7 @@ class ClusterAccess:
         async def send(node: Node) -> volumes_pb2.VolumeResult:
             instruction = session_pb2.Instruction(volume=volumes_pb2.VolumeCommand(request=request))
             result = (await self.deps.instructions.execute(node.id, instruction, STEP_TIMEOUT_SECONDS)).volume
-            if result.code in (0, 401, 409, 429) or result.code >= 500:
+            if result.code in (0, 401, 408, 409, 429) or result.code >= 500:
                 raise Unreachable(f"The API server failed: {result.output}.", "Run `fairlead status`.")
             return result
 
