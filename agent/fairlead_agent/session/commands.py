@@ -119,7 +119,8 @@ class CommandHandlers:
             result = Result(error=_format_error(str(failure)))
         except Exception as error:
             _log.exception("unexpected error in a command from the controller")
-            result = Result(error=f"Internal error in the agent: {type(error).__name__}: {error}.")
+            # The text can quote a secret, and users of any role may see the result.
+            result = Result(error=f"Internal error in the agent: {type(error).__name__}. See the agent's log.")
         result.id = command.instruction.id
         return result
 

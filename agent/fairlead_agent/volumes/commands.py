@@ -74,8 +74,8 @@ class VolumeCommands:
 
     async def remove_leftovers(self) -> None:
         """End the jobs of an earlier agent process. Call this before the first command."""
+        self.freezer.thaw_all()
         try:
-            self.freezer.thaw_all()
             if self.paths.resolve(CACHE_DIRECTORY).exists():
                 await self.restic.runtime.remove_labelled(f"{JOB_LABEL}=true")
                 for path in (JOBS_DIRECTORY, CACHE_DIRECTORY):

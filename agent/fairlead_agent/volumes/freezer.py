@@ -6,6 +6,7 @@ Three things thaw a pod: the controller's request, a watchdog container, and the
 from __future__ import annotations
 
 import asyncio
+import logging
 import re
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -28,6 +29,7 @@ _VALUES = {"cgroup.freeze": ("0", "1"), "freezer.state": ("THAWED", "FROZEN")}
 """The thawed and the frozen value of the control file, for cgroup v2 and v1."""
 _WATCHDOG = 'trap : TERM; sleep "$1" & wait; for file in /pods/*/"$2"; do echo "$3" >"$file"; done'
 _POD_UID = re.compile("[0-9a-f-]{36}")
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -88,9 +90,12 @@ class PodFreezer:
             raise HostFailure("the freeze ended before the final pass had read all changes")
 
     def thaw_all(self) -> None:
-        """Thaw the pods that an earlier agent process has frozen."""
+        """Thaw the pods that an earlier agent process has frozen. A group that fails is logged and skipped."""
         for name in self._list_groups():
-            self._thaw_group(name)
+            try:
+                self._thaw_group(name)
+            except OSError as error:
+                _log.warning("cannot thaw the pods of volume job %s: %s", name, error)
 
     def _list_groups(self) -> list[str]:
         return [record.name for record in self.paths.resolve(RECORDS_DIRECTORY).glob("*")]

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import ssl
 
-import structlog
 from cryptography import x509
 
 from fairlead_controller.model.fleet import FLEET, CaRecord
@@ -27,12 +26,10 @@ from fairlead_controller.pki.signing import BACKDATE_PERIOD, IssueStamp, read_ex
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.config import WebConfig, format_endpoint
 from fairlead_controller.wiring.ports import Clock
-from fairlead_wire.errors import FairleadError, Invalid
+from fairlead_wire.errors import Invalid
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 from fairlead_wire.util.memory_file import get_descriptor_path, open_memory_files
 from fairlead_wire.util.text_files import read_text
-
-_log = structlog.get_logger(__name__)
 
 RELOAD_INTERVAL_SECONDS = 60.0
 
@@ -80,17 +77,10 @@ class WebCertificate:
             ]
 
     async def reload_periodically(self) -> None:
-        """Reload the certificate in an endless loop. On failure, log the error and keep the previous certificate."""
+        """Reload the certificate in an endless loop. A failure is raised, and the previous certificate stays in use."""
         while True:
             await asyncio.sleep(RELOAD_INTERVAL_SECONDS)
-            try:
-                await self.load()
-            except FairleadError as error:
-                _log.error(
-                    "cannot reload the dashboard certificate, keeping the current one",
-                    error=error.message,
-                    next_step=error.next_step,
-                )
+            await self.load()
 
     def _ensure_ca(self, repositories: Repositories) -> CaRecord:
         """Return the CA for the dashboard's host, creating it on first use."""

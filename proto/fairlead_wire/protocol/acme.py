@@ -71,10 +71,12 @@ def parse_report(text: str) -> CertificateReport:
     """Return the first problems of an encoded report. Text that is not a report has none."""
     try:
         document = json.loads(text)
-        problems = tuple(map(_parse_problem, document["problems"][:MAX_SENT_PROBLEMS]))
-        return CertificateReport(_parse_number(document["total"]), problems)
-    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+    except (ValueError, RecursionError):
         return CertificateReport()
+    match document:
+        case {"total": total, "problems": list(entries)} if all(isinstance(entry, dict) for entry in entries):
+            return CertificateReport(_parse_number(total), tuple(map(_parse_problem, entries[:MAX_SENT_PROBLEMS])))
+    return CertificateReport()
 
 
 def _parse_problem(entry: dict[str, object]) -> CertificateProblem:

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable
 from contextlib import suppress
 from typing import TypeVar
 
+from fairlead_wire.errors import FairleadError
+
 T = TypeVar("T")
+_log = logging.getLogger(__name__)
 
 
 def is_cancelled() -> bool:
@@ -19,7 +23,8 @@ def is_cancelled() -> bool:
 async def run_shielded(work: Awaitable[T]) -> T:
     """Await `work` and return its result, without passing cancellation on to it.
 
-    A canceled caller still waits for the work to finish, so nothing keeps running in the background.
+    A canceled caller still waits for the work to finish, so nothing keeps running in the background. An error of
+    the work then has no receiver, and is logged.
     """
     task = asyncio.ensure_future(work)
     try:
@@ -28,6 +33,8 @@ async def run_shielded(work: Awaitable[T]) -> T:
         while not task.done():
             with suppress(asyncio.CancelledError):
                 await asyncio.wait([task])
-        if not task.cancelled():
-            task.exception()  # prevents asyncio's "exception was never retrieved" warning
+        error = None if task.cancelled() else task.exception()
+        if error is not None:
+            trace = None if isinstance(error, FairleadError) else error
+            _log.warning("work failed after its caller was canceled: %s", error, exc_info=trace)
         raise

@@ -125,4 +125,5 @@ def test_prune_deletes_what_it_previews(
 
     push(beside, OLD)
     beside.do(beside.server.store.write(lambda stored: stored.fleets.put(replace(stored.fleets.get(), restored_at=1))))
+    beside.do(prune_expired_images(beside.server.deps))
     assert (fairlead("images", "prune").code != 0, OLD in images.all()) == (True, True)

@@ -10,7 +10,8 @@ import pytest
 from fairlead.agent.v1.volumes_pb2 import BackupCopyStep, RunRestic, VolumeCommand
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.volumes import backup_copies
-from fairlead_agent.volumes.commands import VolumeCommands
+from fairlead_agent.volumes.commands import CACHE_DIRECTORY, VolumeCommands
+from fairlead_agent.volumes.freezer import RECORDS_DIRECTORY, PodFreezer
 from fairlead_wire.protocol.volumes import BACKUP_COPY
 
 NAME = f"pvc-{'0' * 36}_shop_data"
@@ -98,3 +99,15 @@ async def test_agent_starts_before_a_leftover_is_deleted(agent, tmp_path, monkey
         has_started.set()
         await run_step(restarted, copy=BACKUP_COPY, discard=True)
     assert not list(tmp_path.glob("volumes/.fairlead/*"))
+
+
+async def test_a_failed_thaw_does_not_keep_other_leftovers(tmp_path):
+    agent = start_agent(tmp_path)
+    agent.freezer = PodFreezer(agent.paths, Mock())
+    records, cache = agent.paths.resolve(RECORDS_DIRECTORY), agent.paths.resolve(CACHE_DIRECTORY)
+    cache.mkdir(parents=True)
+    records.mkdir(parents=True)
+    (records / "unreadable").mkdir()
+    (records / "readable").touch()
+    await agent.remove_leftovers()
+    assert ([record.name for record in records.iterdir()], cache.exists()) == (["unreadable"], False)

@@ -7,6 +7,7 @@ import errno
 import hashlib
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -227,3 +228,10 @@ async def test_controller_can_keep_all_snapshots_and_delete_them_by_name(node: N
     assert node.list_files() == {f"{first}.db", f"{first}.json"}
     with pytest.raises(HostFailure, match="snapshot name"):
         await node.snapshots.delete("../data")
+
+
+async def test_the_text_of_an_unexpected_error_is_only_logged(caplog) -> None:
+    instruction = session_pb2.Instruction(id="1", volume={})
+    handlers = CommandHandlers(volumes=Mock(execute=Mock(side_effect=KeyError("hunter2"))))
+    result = await handlers.execute(ControllerCommand(instruction, PersistentState()))
+    assert ("KeyError" in result.error, "hunter2" in result.error, "hunter2" in caplog.text) == (True, False, True)

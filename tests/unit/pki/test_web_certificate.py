@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from contextlib import nullcontext, suppress
 
@@ -55,3 +56,13 @@ async def test_renewed_certificate_is_loaded_unless_key_mismatches(tmp_path):
     write_certificate_and_key(tmp_path, new, HOSTS[0])
     await certificate.load()
     perform_handshake(certificate, new, HOSTS[0])
+
+
+async def test_a_failed_reload_reaches_the_supervisor(tmp_path, monkeypatch):
+    monkeypatch.setattr("fairlead_controller.web.certificate.RELOAD_INTERVAL_SECONDS", 0)
+    certificate = write_certificate_and_key(
+        tmp_path, generate_web_ca("web", HOSTS[0], IssueStamp.generate(CLOCK)), HOSTS[0]
+    )
+    (tmp_path / "key").unlink()
+    with pytest.raises(Invalid):
+        await asyncio.wait_for(certificate.reload_periodically(), 5)

@@ -22,8 +22,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-import structlog
-
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.node_checks import build_member_targets
 from fairlead_controller.api.actions.preflight import CONTROL_PLANE_PORTS, PreflightResult, run_preflight
@@ -32,7 +30,6 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Claim, Fleet, NodeRole
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.inspection import FIREWALL_STEP
 
 ROUND_SECONDS = 5.0
@@ -40,7 +37,6 @@ CONFIRM_SECONDS = 15.0
 RECHECK_SECONDS = 60.0
 _IGNORED_CHECKS = ("etcd-disk",)
 """A joining node writes its images and etcd's data, so its fsync latency is not representative."""
-_log = structlog.get_logger(__name__)
 
 
 class JoinChecker:
@@ -57,10 +53,7 @@ class JoinChecker:
         """Run rounds until canceled. Every join records events, so an idle fleet causes no rounds."""
         while True:
             version = self._deps.feed.get_version("events")
-            try:
-                await self.run_round()
-            except FairleadError as error:
-                _log.warning("cannot check the nodes that have joined, will retry", error=error.message)
+            await self.run_round()
             await asyncio.sleep(ROUND_SECONDS)
             if not self._due_at:
                 await self._deps.feed.wait_for_change("events", version)

@@ -20,7 +20,7 @@ from fairlead_controller.plan.rollout.superseded_images import (
 )
 from fairlead_controller.reconcile.pinned_images import list_kept_revisions, list_pinned_images
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import FairleadError, Refused
+from fairlead_wire.errors import Refused
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.references import normalize_reference
 
@@ -66,7 +66,11 @@ def describe_pruned(tags: TaggedImages) -> str:
 
 async def prune_expired_images(deps: ApiDependencies) -> None:
     """Delete the releases that are provably superseded. Raises `FairleadError`."""
-    use = await deps.store.read(read_image_use)
+    try:
+        use = await deps.store.read(read_image_use)
+    except Refused as refusal:  # An unconfirmed restore is not a failure of this task.
+        _log.info("not deleting superseded images", reason=refusal.message)
+        return
     now = deps.clock.now()
     deleted, _ = await delete_tags(deps, select_expired(deps.images.expected.tags, use, now))
     if deleted:
@@ -79,10 +83,7 @@ async def prune_images_forever(deps: ApiDependencies) -> None:
     """Delete superseded releases every day, until canceled."""
     await asyncio.sleep(FIRST_PRUNE_SECONDS)
     while True:
-        try:
-            await prune_expired_images(deps)
-        except FairleadError as error:
-            _log.warning("cannot delete superseded images", error=error.message, next_step=error.next_step)
+        await prune_expired_images(deps)
         await asyncio.sleep(PRUNE_INTERVAL_SECONDS)
 
 
