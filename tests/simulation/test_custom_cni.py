@@ -36,8 +36,8 @@ class CniScenario(MixedScenario):
             )
         run_probe = SimulatedProber.probe
 
-        async def probe_node(prober: SimulatedProber, probe: Probe) -> ProbeResult:
-            result = await run_probe(prober, probe)
+        async def probe_node(prober: SimulatedProber, probe: Probe, seconds: float) -> ProbeResult:
+            result = await run_probe(prober, probe, seconds)
             node = NodeStatus("uid", True, conditions={MISSING_CNI: self.fleet.objects.lacking.get(DNS_PODS, "")})
             return replace(result, node=node) if probe.tolerates_missing_cni and result.healthy else result
 
