@@ -3,6 +3,10 @@
 Both register only at startup: the kubelet creates the Node, and flannel annotates it. The agent remembers the uid of
 the Node that each process registered with. A restart clears that uid, so a process that cannot register is left alone
 and its start timeout still applies.
+
+A Node can be deleted before the agent has seen flannel's annotations on it, for example during an etcd restore. flannel
+is ready only after it has annotated a Node, so a ready flannel without annotations has lost its Node too. This takes
+two probes to establish, because the first one may have read the Node just before flannel annotated it.
 """
 
 from __future__ import annotations
@@ -10,11 +14,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from fairlead_agent.machine.outcomes import NodeStatus
-from fairlead_agent.machine.view import View
+from fairlead_agent.machine.view import ContainerHealth, View
 from fairlead_agent.runtime.port import Container, ContainerStatus
 
 KUBELET = "kubelet"
 FLANNEL = "flannel"
+# Placeholders for the uid of a ready flannel, after one and after two probes that found no annotations.
+_UNCONFIRMED_UID = "(unconfirmed)"
+_DELETED_UID = "(deleted)"
 
 
 def record_node_status(view: View, node: NodeStatus) -> View:
@@ -24,8 +31,7 @@ def record_node_status(view: View, node: NodeStatus) -> View:
         for component in (KUBELET, FLANNEL)
         if (container := view.get_current_container(component)) is not None
         and (health := view.health.get(container.id)) is not None
-        and not health.node_uid
-        and (uid := _find_registered_uid(node, component))
+        and (uid := _infer_node_uid(health, node, component)) != health.node_uid
     }
     if node == view.node and not registered:
         return view
@@ -44,7 +50,22 @@ def has_lost_registration(view: View, container: Container) -> bool:
         return False  # flannel would exit, and Docker waits longer before each restart
     uid = _find_registered_uid(node, container.component)
     # A process that is older than this agent may have registered with a Node that the agent never saw.
-    return uid != health.node_uid if health.node_uid else health.adopted and not uid
+    return uid != health.node_uid if _has_registered(health) else health.adopted and not uid
+
+
+def _has_registered(health: ContainerHealth) -> bool:
+    return health.node_uid not in ("", _UNCONFIRMED_UID)
+
+
+def _infer_node_uid(health: ContainerHealth, node: NodeStatus, component: str) -> str:
+    """Return the UID of the Node that a process has registered with, a placeholder, or "" if it is still starting."""
+    if _has_registered(health):
+        return health.node_uid
+    if uid := _find_registered_uid(node, component):
+        return uid
+    if component == FLANNEL and health.healthy:
+        return _DELETED_UID if health.node_uid else _UNCONFIRMED_UID
+    return ""
 
 
 def _find_registered_uid(node: NodeStatus, component: str) -> str:

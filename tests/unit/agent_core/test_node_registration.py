@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import pytest
 
@@ -23,13 +23,31 @@ REGISTERED, DELETED = NodeStatus("first", has_pod_cidr=True, has_flannel_lease=T
 
 @dataclass
 class Worker:
-    """A node whose kubelet probe reads `node`."""
+    """A node whose kubelet probe reads `node`, after the responses in `earlier_reads`.
+
+    A flannel process annotates the Node once, before it is ready.
+    """
 
     agent: AgentHarness
     node: NodeStatus = REGISTERED
+    earlier_reads: list[NodeStatus] = field(default_factory=list)
+    after_annotation: Callable[[], None] = lambda: None
 
     def respond_to_probe(self, probe: Probe) -> ProbeResult:
-        return ProbeResult(self.node.has_pod_cidr, node=self.node) if probe == KUBELET.probe else ProbeResult(True)
+        if probe == KUBELET.probe:
+            node = self.earlier_reads.pop() if self.earlier_reads else self.node
+            return ProbeResult(node.has_pod_cidr, node=node)
+        view = self.agent.loop.view
+        is_starting = not view.health[view.get_current_container("flannel").id].healthy
+        if is_starting and self.has_restarted_flannel():
+            self.node = replace(self.node, has_flannel_lease=True)
+            self.after_annotation()
+        return ProbeResult(True)
+
+    def has_restarted_flannel(self) -> bool:
+        return any(
+            isinstance(item, RestartContainer) and item.component == "flannel" for item in self.agent.instructions
+        )
 
     async def list_restarts_after(self, node: NodeStatus, seconds: float = 30) -> list[str]:
         self.agent.clear_history()
@@ -63,6 +81,32 @@ def test_a_deleted_node_restarts_the_kubelet_and_then_flannel_once_each() -> Non
             assert await worker.list_restarts_after(replace(REGISTERED, uid="second")) == []
             await worker.agent.until_healthy("kubelet", "flannel")
             assert await worker.list_restarts_after(DELETED) == ["kubelet"]
+
+    run_virtual(main())
+
+
+def test_flannel_is_restarted_if_its_node_was_recreated_before_the_agent_saw_the_annotations() -> None:
+    async def main() -> None:
+        async with start_worker() as worker:
+
+            def recreate_node() -> None:
+                worker.node = NodeStatus("third", has_pod_cidr=True)
+                worker.after_annotation = lambda: None
+
+            worker.after_annotation = recreate_node
+            restarts = await worker.list_restarts_after(NodeStatus("second", has_pod_cidr=True), 60)
+            assert worker.node.has_flannel_lease
+            assert restarts.count("flannel") == 2
+
+    run_virtual(main())
+
+
+def test_a_node_that_was_read_just_before_flannel_annotated_it_restarts_nothing() -> None:
+    async def main() -> None:
+        async with start_worker() as worker:
+            overwritten = replace(REGISTERED, has_flannel_lease=False)
+            worker.after_annotation = lambda: worker.earlier_reads.append(overwritten)
+            assert await worker.list_restarts_after(overwritten, 60) == ["flannel"]
 
     run_virtual(main())
 
