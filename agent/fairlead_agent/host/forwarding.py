@@ -21,7 +21,7 @@ from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.file_watch import read_file_stamp
 from fairlead_agent.host.packet_filter import Firewall, parse_saved_tables
 from fairlead_agent.host.paths import HostPaths
-from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.assignment import Assignment, RemovalKind
 from fairlead_wire.protocol.cni import CONFLIST, POD_CIDRS_PATH
 
 SUBNET_FILE = "/run/flannel/subnet.env"
@@ -151,17 +151,19 @@ class ForwardingReconciler:
         cidrs = routed or list_custom_cidrs(self._get_assignment())
         if not cidrs and self._is_clean:
             return
+        is_removing = _is_removing_flannel(self._get_assignment())
         for cidr in cidrs:
             await self._accept_pod_traffic(cidr)
         # A custom CNI has its own routing rules, which this rule would bypass.
         for cidr in routed:
             await self._route_by_main_table(ip_network(cidr, strict=False).version, cidr)
         if not cidrs:
-            await self._firewall.remove_chains((CHAIN,))
+            if not is_removing:  # of two concurrent deletions of a chain, one fails
+                await self._firewall.remove_chains((CHAIN,))
             await self._route_by_main_table(4, "")
             with suppress(HostFailure):  # the kernel may have no IPv6
                 await self._route_by_main_table(6, "")
-        self._is_clean = not cidrs
+        self._is_clean = not cidrs and not is_removing
 
     def _list_flannel_cidrs(self) -> list[str]:
         """Return the pod CIDRs of Fairlead's flannel. The file of a user's own flannel survives the node's removal."""
@@ -187,6 +189,10 @@ class ForwardingReconciler:
     async def _run_on_host(self, *argv: str, stdin: str = "") -> str:
         """Run a command in the host's network namespace and return its stdout. Raises HostFailure."""
         return await run_checked((*self._prefix, *argv), stdin)
+
+
+def _is_removing_flannel(assignment: Assignment) -> bool:
+    return any(removal.kind is RemovalKind.TASK and removal.name == "flannel" for removal in assignment.removals)
 
 
 def _build_rule_arguments(pod_cidr: str, suppressed_length: int | None) -> tuple[str, ...]:

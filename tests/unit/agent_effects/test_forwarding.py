@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from fairlead_agent.host.forwarding import (
 )
 from fairlead_agent.host.paths import HostPaths
 from fairlead_testing.agent.tasks import build_assignment, build_service
-from fairlead_wire.protocol.assignment import FileSpec
+from fairlead_wire.protocol.assignment import FileSpec, Removal, RemovalKind
 from fairlead_wire.protocol.cni import POD_CIDRS_PATH
 
 POD_CIDR = "10.244.0.0/16"
@@ -90,6 +91,10 @@ async def test_kernel_rules_are_maintained_and_removed_with_flannel(
     await reconciler.reconcile()
     assert list_forward_rules()[-2:] == ["-A FORWARD -s 10.244.9.0/24 -j DROP", f"-A FORWARD -j {CHAIN}"]
     subnet.unlink()
+    assignment = replace(build_assignment(), removals=(Removal(RemovalKind.TASK, "flannel"),))
+    await reconciler.reconcile()
+    assert CHAIN in run(backend, "-S"), "the removal of flannel is deleting the same chain"
+    assignment = build_assignment()
     await reconciler.reconcile()
     assert list_forward_rules() == ["-P FORWARD DROP", "-A FORWARD -s 10.244.9.0/24 -j DROP"]
     assert POD_CIDR not in run("ip", "rule")
