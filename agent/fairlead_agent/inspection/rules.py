@@ -26,7 +26,7 @@ COMPONENT_TABLES = (
     POD_FIREWALL_TABLE.split()[1],
 )
 """The tables of Fairlead and of CNIs. They block nothing that pods need, or that a node needs once it has joined."""
-_CNI_CHAIN = re.compile(r"(^:|-[Ajg] )(cali-|CILIUM_|ANTREA-|KUBE-(ROUTER|POD-FW|NWPLCY)-)")
+_CNI_CHAIN = re.compile(r"(^:|-[Ajg] )(FAIRLEAD-FENCE|cali-|CILIUM_|ANTREA-|KUBE-(ROUTER|POD-FW|NWPLCY)-)")
 """These chains would apply the NetworkPolicies of real pods to the test packets."""
 FRONTENDS_BY_CHAIN = {":ufw-": "ufw", ":ufw6-": "ufw", ":INPUT_ZONES": "firewalld"}
 """The iptables chains that identify the firewall frontend that wrote the rules."""

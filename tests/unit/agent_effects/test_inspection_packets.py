@@ -34,6 +34,16 @@ RED_HAT_RULES = """\
 -A FORWARD -j REJECT --reject-with icmp-host-prohibited
 COMMIT
 """
+NETWORK_POLICY_RULES = """\
+*mangle
+:FAIRLEAD-FENCE - [0:0]
+:FAIRLEAD-FENCE-FROM - [0:0]
+-A INPUT -j FAIRLEAD-FENCE
+-A FORWARD -j FAIRLEAD-FENCE
+-A FAIRLEAD-FENCE -s 10.244.0.0/24 -j FAIRLEAD-FENCE-FROM
+-A FAIRLEAD-FENCE-FROM -j NFQUEUE --queue-num 7074
+COMMIT
+"""
 CUSTOM_RULES = """\
 table inet filter {{
   chain input {{ type filter hook input priority 0; policy drop; iif lo accept; {input} }}
@@ -94,6 +104,12 @@ async def test_final_forward_reject_rule_is_not_reported(server: tuple[str, ...]
     _run(server, "iptables-nft-restore", stdin=RED_HAT_RULES)
     blocked = _map_packets_to_chains(await FirewallTester(server).find_blocked_packets(NODE_ADDRESS, PACKETS))
     assert blocked == dict.fromkeys((DNS, OVERLAY, KUBELET), "iptables: INPUT")
+
+
+async def test_network_policy_rules_are_not_reported(server: tuple[str, ...]) -> None:
+    """They queue the packets of unknown pods, and the test packets are from the first node's pod CIDR."""
+    _run(server, "iptables-nft-restore", stdin=NETWORK_POLICY_RULES)
+    assert await FirewallTester(server).find_blocked_packets(NODE_ADDRESS, PACKETS) == ()
 
 
 async def test_custom_rules_are_named_by_their_chain(server: tuple[str, ...]) -> None:
