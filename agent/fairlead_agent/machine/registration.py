@@ -7,6 +7,10 @@ and its start timeout still applies.
 A Node can be deleted before the agent has seen flannel's annotations on it, for example during an etcd restore. flannel
 is ready only after it has annotated a Node, so a ready flannel without annotations has lost its Node too. This takes
 two probes to establish, because the first one may have read the Node just before flannel annotated it.
+
+A flannel that is still starting when its Node is deleted keeps sending its annotations. They can reach the next Node
+before that Node has a pod CIDR, and the other nodes' flannel then ignores the node permanently. Such a flannel is
+restarted together with the kubelet, because a new process annotates only a Node that has a pod CIDR.
 """
 
 from __future__ import annotations
@@ -35,7 +39,18 @@ def record_node_status(view: View, node: NodeStatus) -> View:
     }
     if node == view.node and not registered:
         return view
-    return replace(view, node=node, health={**view.health, **registered})
+    was_deleted = view.node is not None and bool(view.node.uid) and not node.uid
+    view = replace(view, node=node, health={**view.health, **registered})
+    return _interrupt_flannel_start(view) if was_deleted else view
+
+
+def _interrupt_flannel_start(view: View) -> View:
+    """Request a restart of flannel if it is not ready, and so may still be trying to annotate the deleted Node."""
+    container = view.get_current_container(FLANNEL)
+    health = view.health.get(container.id) if container else None
+    if container is None or health is None or health.healthy or view.is_leaving:
+        return view
+    return replace(view, health={**view.health, container.id: replace(health, needs_restart=True)})
 
 
 def has_lost_registration(view: View, container: Container) -> bool:

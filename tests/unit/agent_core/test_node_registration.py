@@ -101,6 +101,18 @@ def test_flannel_is_restarted_if_its_node_was_recreated_before_the_agent_saw_the
     run_virtual(main())
 
 
+def test_a_starting_flannel_is_restarted_once_so_that_it_cannot_annotate_the_next_node_too_early() -> None:
+    async def main() -> None:
+        async with start_worker() as worker:
+            worker.agent.prober.answer = lambda probe: (
+                worker.respond_to_probe(probe) if probe == KUBELET.probe else ProbeResult(False)
+            )
+            assert await worker.list_restarts_after(replace(REGISTERED, has_flannel_lease=False)) == ["flannel"]
+            assert await worker.list_restarts_after(DELETED) == ["flannel", "kubelet"]
+
+    run_virtual(main())
+
+
 def test_a_node_that_was_read_just_before_flannel_annotated_it_restarts_nothing() -> None:
     async def main() -> None:
         async with start_worker() as worker:
