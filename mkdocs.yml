@@ -65,6 +65,7 @@ nav:
       - reference/configuration.md
       - reference/ports.md
       - reference/preflight-checks.md
+      - reference/concern-codes.md
       - reference/metrics.md
       - reference/permissions.md
       - reference/api.md

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, fleet_pb2, nodes_pb2
 from fairlead_cli.client import UNKNOWN_THERE, Client
+from fairlead_cli.render.concerns import is_warning
 from fairlead_wire.errors import FairleadError
 
 
@@ -44,3 +45,9 @@ async def list_concerns(client: Client, clusters: Iterable[clusters_pb2.Cluster]
         if error.code != UNKNOWN_THERE:
             raise
         return [concern for cluster in clusters for concern in cluster.concerns]
+
+
+async def list_warnings(client: Client, cluster: clusters_pb2.Cluster) -> list[concerns_pb2.Concern]:
+    """Fetch the warnings of one cluster. Its errors are in `cluster.concerns`."""
+    concerns = await list_concerns(client, [cluster])
+    return [concern for concern in concerns if concern.cluster == cluster.name and is_warning(concern)]

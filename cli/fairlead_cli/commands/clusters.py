@@ -39,7 +39,7 @@ from fairlead_cli.framework.output import (
     print_list,
 )
 from fairlead_cli.framework.prompts import confirm_by_name
-from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
+from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes, list_warnings
 from fairlead_cli.render.clusters import format_cluster, format_clusters_table
 from fairlead_cli.render.console import colorize, print_err, print_out
 from fairlead_cli.render.plain_values import format_json, to_plain
@@ -149,7 +149,12 @@ def show(
                 "before you create another cluster from this spec."
             )
     else:
-        printing.print_result(output, to_plain(cluster), lambda: format_cluster(cluster, time.time()))
+
+        def format_text() -> str:
+            warnings = run_with_client(context, lambda client: list_warnings(client, cluster))
+            return format_cluster(cluster, warnings, time.time())
+
+        printing.print_result(output, to_plain(cluster), format_text)
 
 
 @app.command(

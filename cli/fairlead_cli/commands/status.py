@@ -15,10 +15,10 @@ from fairlead.api.v1 import clusters_pb2, concerns_pb2, events_pb2, nodes_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.framework.options import ClusterFilter, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_stream_item, print_result
-from fairlead_cli.lookup import get_cluster, list_clusters, list_concerns, list_nodes
+from fairlead_cli.lookup import get_cluster, list_clusters, list_concerns, list_nodes, list_warnings
 from fairlead_cli.render.cluster_backups import format_backups_table, format_restore_summary
 from fairlead_cli.render.clusters import format_addons_table, format_clusters_table, format_helm_releases_table
-from fairlead_cli.render.concerns import add_concerns_heading, format_concerns, format_unsettled_components
+from fairlead_cli.render.concerns import add_concerns_heading, format_concerns, format_unsettled_components, is_warning
 from fairlead_cli.render.console import is_terminal, print_err, print_out
 from fairlead_cli.render.escaping import trusted_sequence
 from fairlead_cli.render.nodes import format_nodes_table
@@ -46,7 +46,7 @@ class StatusReport:
 
     def as_text(self) -> str:
         """Return the report as tables, followed by any restores, upgrades and reboots, and the concerns."""
-        errors = [concern for concern in self.concerns if not _is_warning(concern)]
+        errors = [concern for concern in self.concerns if not is_warning(concern)]
         problems = add_concerns_heading(
             [
                 *format_concerns([*errors, *self.warnings]),
@@ -107,16 +107,11 @@ async def fetch_status(client: Client, name: str) -> StatusReport:
     """Fetch the clusters, nodes and concerns of the fleet, or only those of the named cluster."""
     if name:
         cluster = await get_cluster(client, name)
-        nodes, concerns = await asyncio.gather(list_nodes(client, name), list_concerns(client, [cluster]))
-        warnings = [concern for concern in concerns if concern.cluster == cluster.name and _is_warning(concern)]
+        nodes, warnings = await asyncio.gather(list_nodes(client, name), list_warnings(client, cluster))
         return StatusReport([cluster], nodes, list(cluster.concerns), warnings)
     clusters, nodes = await asyncio.gather(list_clusters(client), list_nodes(client))
     concerns = await list_concerns(client, clusters)
-    return StatusReport(clusters, nodes, concerns, [concern for concern in concerns if _is_warning(concern)])
-
-
-def _is_warning(concern: concerns_pb2.Concern) -> bool:
-    return concern.severity == concerns_pb2.CONCERN_SEVERITY_WARNING
+    return StatusReport(clusters, nodes, concerns, [concern for concern in concerns if is_warning(concern)])
 
 
 def _create_status_printer(output: OutputFormat) -> Callable[[StatusReport], None]:

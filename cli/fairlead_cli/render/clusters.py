@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fairlead.api.v1 import clusters_pb2
+from fairlead.api.v1 import clusters_pb2, concerns_pb2
 from fairlead_cli.render.cluster_backups import format_phases_table, format_restore_summary, list_backup_fields
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.phases import format_pause, format_rolling_summary
@@ -34,7 +34,7 @@ def format_clusters_table(clusters: Sequence[clusters_pb2.Cluster], wide: bool =
     return format_table(headers, rows)
 
 
-def format_cluster(cluster: clusters_pb2.Cluster, now: float) -> str:
+def format_cluster(cluster: clusters_pb2.Cluster, warnings: Sequence[concerns_pb2.Concern], now: float) -> str:
     """Format the details of one cluster, with its backups, concerns, components, add-ons and releases.
 
     `now` is a Unix time.
@@ -58,7 +58,7 @@ def format_cluster(cluster: clusters_pb2.Cluster, now: float) -> str:
         format_restore_summary(cluster),
         format_pause(operation) if get_rolling_state(operation) == "paused" else format_rolling_summary(operation),
         format_phases_table(cluster),
-        "\n".join(add_concerns_heading(format_concerns([*cluster.concerns, *cluster.backups.concerns]))),
+        "\n".join(add_concerns_heading(format_concerns([*cluster.concerns, *warnings]))),
         format_components_table(cluster) if cluster.components else "",
         format_addons_table([cluster]),
         format_helm_releases_table([cluster]),

@@ -13,6 +13,11 @@ from fairlead_wire.display.state_phrases import phrase_state
 _HEALTHY_STATES = ("healthy", "completed")
 
 
+def is_warning(concern: concerns_pb2.Concern) -> bool:
+    """Return whether a concern is a warning instead of an error."""
+    return concern.severity == concerns_pb2.CONCERN_SEVERITY_WARNING
+
+
 def add_concerns_heading(lines: Iterable[str]) -> list[str]:
     """Indent lines about current problems (concerns) under a heading, or return an empty list if there are none."""
     indented = [f"  {line}" for line in lines]
@@ -40,7 +45,7 @@ def format_concerns(concerns: Iterable[concerns_pb2.Concern]) -> list[str]:
 def _format_concern(concern: concerns_pb2.Concern) -> Iterable[str]:
     """Yield a line with a current problem (concern) and its cause, then a line with its remedy if it has one."""
     since = f" (since {format_local_time(concern.since)})" if concern.HasField("since") else ""
-    warning = "Warning: " if concern.severity == concerns_pb2.CONCERN_SEVERITY_WARNING else ""
+    warning = "Warning: " if is_warning(concern) else ""
     yield f"{warning}{concern.reason.removesuffix('.')}{since}. {concern.cause}".rstrip()
     if concern.cure:
         yield f"  → {concern.cure}"

@@ -16,25 +16,29 @@ _PROPER_NOUNS = frozenset(("Docker", "Fairlead", "Helm", "Kubernetes", "Linux", 
 
 
 def format_explanations(explanations: Sequence[explanations_pb2.Explanation], now: float) -> str:
-    """Format the first `MAX_EXPLANATIONS` cause chains that `fairlead why` prints, and count the rest.
+    """Format the first cause chains that `fairlead why` prints and each kind of warning, and count the rest.
 
     `now` is a Unix timestamp.
     """
     if not explanations:
         return NO_CLUSTERS
-    blocks = ["\n".join(_format_explanation(explanation, now)) for explanation in explanations[:MAX_EXPLANATIONS]]
-    omitted = len(explanations) - MAX_EXPLANATIONS
-    return "\n\n".join(
-        [*blocks, f"{omitted} more not shown. Run `fairlead status` to list all concerns."] if omitted > 0 else blocks
-    )
+    groups: dict[str, list[explanations_pb2.Explanation]] = {}
+    for explanation in explanations:
+        groups.setdefault(explanation.code if explanation.well else "", []).append(explanation)
+    shown = [explanation for group in groups.values() for explanation in group[:MAX_EXPLANATIONS]]
+    blocks = ["\n".join(_format_explanation(explanation, now)) for explanation in shown]
+    if omitted := len(explanations) - len(shown):
+        blocks.append(f"{omitted} more not shown. Run `fairlead status` to list all concerns.")
+    return "\n\n".join(blocks)
 
 
 def _format_explanation(explanation: explanations_pb2.Explanation, now: float) -> Iterator[str]:
     """Yield the lines of one `fairlead why` answer: a chain of facts, each caused by the next, then the remedy."""
     times = [_format_fact_time(fact, now) for fact in explanation.facts]
     width = max(map(len, times), default=0)
+    label = "Warning: " if explanation.well and explanation.code else ""
     for number, (fact, time_text) in enumerate(zip(explanation.facts, times, strict=True)):
-        text = f"because {_format_clause(fact)}" if number else fact.message
+        text = f"because {_format_clause(fact)}" if number else f"{label}{fact.message}"
         yield f"{colorize(time_text.ljust(width), 'dim')}  {text}." if width else f"{text}."
     if explanation.remark:
         yield f"{' ' * (width + 2 if width else 0)}{explanation.remark}"

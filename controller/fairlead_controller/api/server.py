@@ -79,7 +79,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     collector = FleetStatusCollector(deps)
     clusters_pb2_grpc.add_ClusterServiceServicer_to_server(ClusterService(deps), server)
     operations_pb2_grpc.add_OperationServiceServicer_to_server(OperationService(deps), server)
-    nodes_pb2_grpc.add_NodeServiceServicer_to_server(NodeService(deps), server)
+    nodes_pb2_grpc.add_NodeServiceServicer_to_server(NodeService(deps, collector), server)
     reboots_pb2_grpc.add_RebootServiceServicer_to_server(RebootService(deps), server)
     certificates_pb2_grpc.add_CertificateServiceServicer_to_server(CertificateService(deps), server)
     nodes_pb2_grpc.add_TokenServiceServicer_to_server(TokenService(deps), server)

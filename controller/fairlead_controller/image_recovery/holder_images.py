@@ -14,13 +14,12 @@ from importlib.metadata import version
 
 from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.fleet_state.copy_holders import CopyPlacement, read_copy_placement
+from fairlead_controller.model.backups.node_backups import MissingControllerImage
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import choose_pins, resolve_node_image
-from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.ports import Clock, FleetImages, Instructions, Sessions
 from fairlead_wire.errors import FairleadError
@@ -97,13 +96,13 @@ class HolderImages:
             missing = [node.id for node in self._holders if await self._is_image_missing(node)]
             self._missing_since = {node_id: self._missing_since.get(node_id, now) for node_id in missing}
 
-    def list_concerns(self) -> Iterator[Concern]:
-        """Yield a warning for each holder that has had time to pull the controller's image, but does not have it."""
+    def list_missing_images(self) -> Iterator[MissingControllerImage]:
+        """Yield each holder that has had time to pull the controller's image, but does not have it."""
         for node in self._holders:
             since = self._missing_since.get(node.id)
             if since is not None and self._checked_at - since >= PULL_GRACE_SECONDS:
                 is_served = node.platform in self._images.get_platform_images(CONTROLLER_IMAGE)
-                yield build_takeover_image_warning(
+                yield MissingControllerImage(
                     node, CONTROLLER_IMAGE, is_served, since, self._sessions.get_usage(node.id)
                 )
 

@@ -16,7 +16,10 @@ class Concern:
     - `since`: Unix time, 0 if unknown.
     - `over`: the event message for when the concern is resolved, with `{nodes}` for the node names.
       Empty if other events report that.
-    - `warning`: everything still works, but may fail later.
+    - `cluster`: the name of the affected cluster, or empty for the fleet.
+
+    The table of status checks sets `code`, `warning` and, for a check of one cluster, `cluster`. A warning means that
+    everything still works, but may fail later.
 
     The remaining fields classify the concern, so that no decision depends on its text:
 
@@ -32,6 +35,8 @@ class Concern:
     cure: str = ""
     since: float = 0.0
     over: str = ""
+    cluster: str = ""
+    code: str = ""
     warning: bool = False
     task_failed: bool = False
     describes_exit: bool = False

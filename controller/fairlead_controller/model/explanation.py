@@ -26,7 +26,8 @@ class Explanation:
     """The chain of causes that explains the current state of a cluster, node or component.
 
     `facts` starts with the current state, and each fact is caused by the next. `cure` is the remedy and `remark` is
-    extra information, each a short message or empty. `well` is set if nothing is wrong.
+    extra information, each a short message or empty. `well` is set if nothing is wrong, or for a warning.
+    `code` is that of the explained concern, if there is one.
     """
 
     cluster: str
@@ -34,3 +35,4 @@ class Explanation:
     cure: str = ""
     remark: str = ""
     well: bool = False
+    code: str = ""

@@ -60,7 +60,6 @@ TEMPLATES.filters |= {
     "current_phase": backups.describe_current_phase,
     "restoring": backups.is_restoring,
     "rolling": rolling.is_rolling,
-    "rolling_state": rolling.get_rolling_state,
     "undoable": backups.has_state_to_return_to,
     "schedule": backups.describe_schedule,
     "copies": backups.describe_copies,

@@ -26,6 +26,7 @@ from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.activity import ActivityKind
 from fairlead_controller.model.event import EventFilter
+from fairlead_controller.plan.status.checks import ROLLOUT_PAUSED
 from fairlead_controller.volumes.coverage import find_schedule_gap
 from fairlead_controller.web.containers import render_containers
 from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HIDDEN_KINDS, ROUTINE_KINDS, EventQuery
@@ -221,7 +222,7 @@ class Pages:
                     await self._deps.store.read(partial(revisions.list_revisions, request))
                 ).revisions
             return {
-                "head": _CLUSTER.head(cluster),
+                "head": _CLUSTER.head(cluster, any(concern.code == ROLLOUT_PAUSED for concern in survey.concerns)),
                 "troubles": _COMMON.troubles(survey.concerns),
                 "changes": _COMMON.changes(survey.changes, await self._list_other_activities(view, view.name), None),
                 "map": await run_sized(len(survey.nodes), fleet_map.render, survey),

@@ -39,12 +39,13 @@ from fairlead_controller.plan.rollout import moves, schedule
 from fairlead_controller.plan.rollout.waves import count_waves
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory
-from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.status.explain import build_explanations
+from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.plan.validation.preflight.indexes import PeerIndex
 from fairlead_controller.reconcile.round import plan_round
 from fairlead_controller.store.port import Revision
 from fairlead_testing.controller.memory_store import MemoryStore
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.preflight import HEALTHY_INSPECTION
 from fairlead_testing.planner.world import World, build_cluster, build_fleet, build_node
 from fairlead_wire.protocol.assignment import Observation, Subject
@@ -181,7 +182,9 @@ def _prepare_status(count: int) -> Work:
         assessment = ClusterAssessment(state, None, list_concerns(state, None), BackupStatus())
         blockers = find_blocking_concerns(state, None, assessment.concerns, (), ExplainScope())
         return (
-            ClusterView(assessment, Revision("lab", 2, "", 0.0, 0.0), (), None).build_message(),
+            ClusterView(
+                assessment, Revision("lab", 2, "", 0.0, 0.0), (), None, ClusterFacts(state, now=0)
+            ).build_message(),
             compute_node_healths(assessment),
             build_explanations(state, blockers, ExplainScope(), EventHistory()),
         )

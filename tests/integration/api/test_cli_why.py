@@ -14,6 +14,8 @@ import pytest
 from fairlead_controller.dispatch.server import DispatchSettings
 from fairlead_controller.dispatch.sessions import SessionSettings
 from fairlead_controller.model.concern import Concern
+from fairlead_controller.plan.status import checks
+from fairlead_controller.plan.status.facts import FleetFacts
 from fairlead_testing.controller.api_server import (
     ThreadedServer,
     run_responsive_agent,
@@ -144,7 +146,7 @@ def test_why_lists_the_warnings_of_status(
     beside: ThreadedServer, fairlead: Run, cluster: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warning = Concern(("lab-1",), "takeover-image", "lab-1 cannot take over.", cure="Free up space.", warning=True)
-    monkeypatch.setattr(beside.server.deps.holder_images, "list_concerns", lambda: [warning])
+    monkeypatch.setattr(checks, "CHECKS", (*checks.CHECKS, checks._warning("new", FleetFacts, lambda _: [warning])))
     for names in ((), ("lab",), ("lab-1",)):
         output = fairlead("why", *names).out
         assert (output.count(warning.cure), "No problems" in output) == (1, False), names
@@ -160,7 +162,8 @@ def test_why_reports_an_unconfirmed_restore_as_unhealthy(beside, fairlead):
 def test_why_selects_the_fleet_problems_that_affect_its_subject(beside, fairlead, cluster, monkeypatch):
     everywhere = Concern((), "controller", "A problem of the fleet.", cure="Fix the fleet.")
     elsewhere = Concern(("spare-1",), "node", "A problem of a free node.", cure="Fix spare-1.")
-    monkeypatch.setattr(beside.server.deps.holder_images, "list_concerns", lambda: [everywhere, elsewhere])
+    row = checks._error("new", FleetFacts, lambda _: [everywhere, elsewhere])
+    monkeypatch.setattr(checks, "CHECKS", (*checks.CHECKS, row))
 
     def list_unhealthy(*names):
         return [item["cure"] for item in json.loads(fairlead("why", *names, "-o", "json").out) if not item["well"]]

@@ -14,9 +14,11 @@ from fairlead_cli import contexts
 from fairlead_controller.api.views import shared_cache
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.model.security.credentials import DAY_SECONDS, choose_warning_seconds
-from fairlead_controller.plan.status.keys.credentials import list_credential_warnings
 from fairlead_controller.web.certificate import WebCertificate
 from fairlead_controller.wiring.config import WebConfig
+from fairlead_testing.planner.concerns import (
+    list_fleet_concerns,
+)
 from fairlead_wire.security.identity import Role, build_csr, generate_key
 
 pytestmark = pytest.mark.slow
@@ -114,4 +116,13 @@ async def test_dashboard_certificate_warns_only_if_the_user_provides_it(server, 
     for file, count in ((None, 0), (path, 1)):
         certificate = WebCertificate(WebConfig(port=7074, certificate=file), "127.0.0.1", server.store, server.clock)
         await certificate.load()
-        assert len([*list_credential_warnings(certificate.describe(), server.clock.now() + 310 * DAY_SECONDS)]) == count
+        assert (
+            len(
+                list_fleet_concerns(
+                    "credential-expiring",
+                    credentials=certificate.describe(),
+                    now=server.clock.now() + 310 * DAY_SECONDS,
+                )
+            )
+            == count
+        )

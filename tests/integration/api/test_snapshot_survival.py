@@ -19,12 +19,14 @@ from fairlead_controller.fleet_state import copy_holders
 from fairlead_controller.fleet_state.disk_reserve import read_controller_reserve
 from fairlead_controller.model.backups.snapshot import BackupStatus, BackupStep, SnapshotKind, SnapshotRecord
 from fairlead_controller.model.expiry_clock import ExpiryClock
-from fairlead_controller.plan.status.backup_concerns import list_backup_concerns
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server, run_responsive_agent
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.snapshot_agent import CONTENT, run_snapshot_agent
 from fairlead_testing.controller.stored_backups import KEY, join_chunks
+from fairlead_testing.planner.concerns import (
+    list_backup_concerns,
+)
 from fairlead_wire.errors import Unreachable
 
 pytestmark = pytest.mark.slow

@@ -37,6 +37,9 @@ from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_serv
 from fairlead_testing.controller.process import ControllerProcess
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, upload_image
+from fairlead_testing.planner.concerns import (
+    list_fleet_concerns,
+)
 from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
 from fairlead_wire.images.saved_archives import OMISSION_CAUSE
 from fairlead_wire.protocol.facts import Capability, Facts
@@ -238,10 +241,15 @@ async def test_two_holders_get_spare_images_and_one_without_the_controller_is_re
         assert not (await seeds.get_image_sources(nodes[0])).HasField("spares")
         await holders.refresh(lambda spares: seeds.set_spare_images(spares, ()))
         lists = [(await seeds.get_image_sources(node)).spares.references[:1] for node in nodes]
-        assert (lists, list(holders.list_concerns())) == ([[CONTROLLER_IMAGE], [CONTROLLER_IMAGE], []], [])
+        assert (lists, list(holders.list_missing_images())) == ([[CONTROLLER_IMAGE], [CONTROLLER_IMAGE], []], [])
         fleet.server.ahead += PULL_GRACE_SECONDS
         await holders.refresh(lambda spares: None)
-        assert [(item.nodes, item.subject) for item in holders.list_concerns()] == [(("node-2",), "takeover-image")]
+        assert [
+            (item.nodes, item.subject)
+            for item in list_fleet_concerns(
+                "takeover-image-missing", missing_controller_images=list(holders.list_missing_images())
+            )
+        ] == [(("node-2",), "takeover-image")]
 
 
 @pytest.mark.slow

@@ -25,7 +25,6 @@ from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.model.node import Node
-from fairlead_controller.plan.status.fleet_concerns import list_s3_backup_concerns
 from fairlead_controller.process import s3_restore, setup
 from fairlead_controller.process.backup_restore import create_backup, restore_backup
 from fairlead_controller.process.controller_files import ControllerFiles, open_controller_files
@@ -35,6 +34,9 @@ from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.stored_backups import DirectoryBucket, build_record, join_chunks
 from fairlead_testing.images.fleet_images import build_small_image, iter_chunks, upload_image
+from fairlead_testing.planner.concerns import (
+    list_fleet_concerns,
+)
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.reasons import Reason
@@ -132,10 +134,14 @@ async def test_overlapping_lineages_cause_a_warning_and_require_a_choice(root: P
     async with lead(await restore(root, "copy")) as copy, lead(root / "data") as original:
         await upload_image(copy.images, OTHER, build_small_image(b"other"))
         await copy.s3_backups.create()
-        assert not list(list_s3_backup_concerns(copy.s3_backups.get_status()))
+        assert not list_fleet_concerns(
+            "controller-backup-conflict", "controller-s3-backup-failing", s3_backups=copy.s3_backups.get_status()
+        )
         assert await list_images(await restore(root, "second")) == [APP, OTHER]
         backup = await original.s3_backups.create()
-        assert list(list_s3_backup_concerns(original.s3_backups.get_status()))
+        assert list_fleet_concerns(
+            "controller-backup-conflict", "controller-s3-backup-failing", s3_backups=original.s3_backups.get_status()
+        )
     with pytest.raises(Refused) as caught:
         await restore(root, "third")
     assert (caught.value.reason, backup.url in caught.value.next_step) == (Reason.BACKUP_AMBIGUOUS, True)

@@ -9,7 +9,9 @@ from fairlead.api.v1.concerns_pb2 import Concern
 from fairlead.api.v1.nodes_pb2 import Node
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.fleet import FleetRecord
-from fairlead_controller.plan.status.fleet_concerns import list_controller_concerns
+from fairlead_testing.planner.concerns import (
+    list_fleet_concerns,
+)
 from fairlead_wire.display.fleet_summary import FleetSummary, group_concerns
 
 DAY = 86_400
@@ -55,5 +57,12 @@ def test_only_similar_concerns_are_grouped():
 )
 def test_controller_reports_its_disk_and_backup_concerns(housing, subjects):
     assert [
-        concern.subject for concern in list_controller_concerns(FleetRecord("f", 1, "", "", DAY), housing, 10 * DAY)
+        concern.subject
+        for concern in list_fleet_concerns(
+            "controller-disk-low",
+            "controller-backup-stopped",
+            record=FleetRecord("f", 1, "", "", DAY),
+            disk=housing,
+            now=10 * DAY,
+        )
     ] == subjects

@@ -8,8 +8,7 @@ import pytest
 import yaml
 
 from fairlead_controller.plan.impact import addons as impacts
-from fairlead_controller.plan.status.concerns import list_concerns
-from fairlead_controller.plan.status.ingress_certificates import HTTPS, list_certificate_warnings
+from fairlead_controller.plan.status.ingress_certificates import HTTPS
 from fairlead_controller.spec.addon_rules import list_notes
 from fairlead_controller.spec.images import list_spec_images
 from fairlead_controller.spec.parse import parse_spec
@@ -17,6 +16,7 @@ from fairlead_controller.spec.schema import build_json_schema
 from fairlead_testing.agent.http_server import DirectoryCa
 from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.lab.workloads import extend_spec
+from fairlead_testing.planner.concerns import list_cluster_warnings, list_concerns
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol import acme
@@ -225,3 +225,7 @@ def test_a_report_is_short_and_printable():
     report = acme.parse_report(json.dumps({"total": 100, "problems": [entry] * 100}))
     assert len(report.encode()) < 10000
     assert (report.problems[0].host, report.problems[0].expires) == ("a[2J", 0)
+
+
+def list_certificate_warnings(state):
+    return list_cluster_warnings(state, "ingress-certificate-failed")

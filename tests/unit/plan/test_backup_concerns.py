@@ -16,7 +16,10 @@ from fairlead_controller.model.backups.snapshot import (
 from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet
-from fairlead_controller.plan.status.backup_concerns import find_newest_usable, list_backup_concerns, select_available
+from fairlead_controller.plan.status.backup_concerns import find_newest_usable, select_available
+from fairlead_testing.planner.concerns import (
+    list_backup_concerns,
+)
 from fairlead_testing.planner.snapshot_records import FAILED, IN_S3, ON_NODE, build_snapshot_record
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import build_cluster

@@ -9,8 +9,9 @@ import pytest
 
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.observations import ObservedStatus
-from fairlead_controller.plan.status.concerns import list_concerns, summarize_status
+from fairlead_controller.plan.status.component_concerns import summarize_status
 from fairlead_controller.plan.status.connectivity_diagnosis import describe_connectivity_failure
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Observation, ObservationReason, Subject

@@ -8,16 +8,21 @@ import pytest
 
 from fairlead_controller.model.controllers import ControllerRecord, ControllerRole, HighAvailabilityStatus
 from fairlead_controller.plan.status import controllers
+from fairlead_controller.plan.status.checks import AVAILABILITY_CHECKS, run_checks
 from fairlead_controller.plan.status.controllers import (
     FORGET_AFTER_SECONDS,
     MISSING_AFTER_SECONDS,
     describe_leader_change,
-    list_availability_concerns,
     resolve_controllers,
 )
+from fairlead_controller.plan.status.facts import FleetFacts
 
 NOW = 1_000_000.0
 LEADER, STANDBY, STOPPED, MISSING = ControllerRole
+
+
+def list_availability_concerns(status):
+    return run_checks(FleetFacts(now=0, availability=status), AVAILABILITY_CHECKS)
 
 
 def build_record(instance: str, role: ControllerRole = STANDBY, silent: float = 1, **fields) -> ControllerRecord:

@@ -12,7 +12,7 @@ from fairlead_controller.plan.impact.network import list_network_notes
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.pod_runtimes import build_conversion_footprint
 from fairlead_controller.plan.rollout.custom_cni import awaits_cni, describe_cni_wait
-from fairlead_controller.plan.status.concerns import list_concerns
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.rolling_world import RollingWorld
 from fairlead_testing.planner.world import World, build_cluster, build_fleet, build_node
 from fairlead_wire.protocol.assignment import Subject

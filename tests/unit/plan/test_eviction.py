@@ -9,14 +9,17 @@ import yaml
 
 from fairlead_cli.shipped_files import SPEC
 from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.node import Node
 from fairlead_controller.plan.desired.eviction import (
     EvictionThresholds,
     compute_threshold_bytes,
     find_eviction_thresholds,
 )
-from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns
+from fairlead_controller.plan.status.checks import run_checks
+from fairlead_controller.plan.status.facts import NodeFacts
 from fairlead_controller.plan.validation.preflight.storage import check_disk_space
 from fairlead_testing.planner.preflight import DISKS, GIB, build_case
+from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
 
 
@@ -30,7 +33,19 @@ def test_lab_spec_accepts_a_large_disk_that_is_nearly_full(overrides, is_low):
     eviction = find_thresholds(**overrides)
     case = build_case(disks=tuple(replace(disk, total_bytes=500 * GIB, free_bytes=25 * GIB) for disk in DISKS))
     assert any(check_disk_space(replace(case, eviction=eviction))) is is_low
-    assert any(list_disk_concerns("web-1", Usage(0, 0, (Disk(DOCKER, 25 * GIB, 500 * GIB),), 0, 0), eviction)) is is_low
+    assert (
+        any(
+            run_checks(
+                NodeFacts(
+                    Node("id", "web-1", Facts("web-1")),
+                    "",
+                    Usage(0, 0, (Disk(DOCKER, 25 * GIB, 500 * GIB),), 0, 0),
+                    eviction,
+                )
+            )
+        )
+        is is_low
+    )
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ import pytest
 
 from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_controller.plan.desired.components import containerd, coredns, kubelet
-from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.validation.preflight.engine import check_open_files, check_selinux
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.preflight import build_case
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol import conditions

@@ -11,8 +11,11 @@ from fairlead_controller.plan.desired.spec_images import list_revision_image_nam
 from fairlead_controller.plan.placement.etcd_members import plan_membership
 from fairlead_controller.plan.rollout.helm_changes import HelmReleaseInputs, add_helm_releases
 from fairlead_controller.plan.rollout.prefetch import list_images_to_prefetch
-from fairlead_controller.plan.status.image_builds import NEW_IMAGES, list_image_warnings
+from fairlead_controller.plan.status.image_builds import NEW_IMAGES
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_testing.planner.concerns import (
+    list_cluster_warnings,
+)
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.images.references import normalize_reference
@@ -58,7 +61,12 @@ def build_assignments(world: World) -> dict[str, Assignment]:
 
 
 def list_warnings(world: World, fleet: FakeFleetImages) -> list[str]:
-    return [concern.subject for concern in list_image_warnings(world.snapshot(), fleet.get_platform_images)]
+    return [
+        concern.subject
+        for concern in list_cluster_warnings(
+            world.snapshot(), "images-not-applied", "images-missing", lookup_image=fleet.get_platform_images
+        )
+    ]
 
 
 def test_pinned_helm_image_changes_no_assignment_without_charts() -> None:

@@ -15,8 +15,11 @@ from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.impact.images import ImageChangeKind, list_image_changes
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.required_images import list_required_images
-from fairlead_controller.plan.status.image_builds import MISSING_IMAGES, NEW_IMAGES, list_image_warnings
+from fairlead_controller.plan.status.image_builds import MISSING_IMAGES, NEW_IMAGES
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_testing.planner.concerns import (
+    list_cluster_warnings,
+)
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.images.build_tags import add_build_tag, has_build_tag, strip_build_tag
 from fairlead_wire.images.platforms import AMD64, ARM64
@@ -69,7 +72,11 @@ def list_changes(world: World) -> set[tuple[str, str, ImageChangeKind]]:
 
 
 def list_warnings(world: World, fleet: FakeFleetImages) -> list[str]:
-    concerns = list(list_image_warnings(world.snapshot(), fleet.get_platform_images))
+    concerns = list(
+        list_cluster_warnings(
+            world.snapshot(), "images-not-applied", "images-missing", lookup_image=fleet.get_platform_images
+        )
+    )
     assert all(concern.warning for concern in concerns)
     return [concern.subject for concern in concerns]
 
@@ -200,7 +207,9 @@ def test_an_empty_registry_changes_no_node_and_names_the_bundle(fleet: FakeFleet
     world, restored = create_cluster(fleet, "arm64"), FakeFleetImages()
     for platform, lost in ((AMD64, f"{AMD64} and {ARM64}"), (ARM64, ARM64)):
         accept_revision(world, restored)
-        [concern] = list_image_warnings(world.snapshot(), restored.get_platform_images)
+        [concern] = list_cluster_warnings(
+            world.snapshot(), "images-not-applied", "images-missing", lookup_image=restored.get_platform_images
+        )
         assert (world.plan(), concern.subject) == ((), MISSING_IMAGES)
         assert all(term in concern.cure for term in ("fairlead bundle import", RELEASE.version, f"for {lost}."))
         import_images(restored, platform=platform)

@@ -7,14 +7,16 @@ from typing import Any
 
 import pytest
 
+from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan.status.keys.dependents import Retirement, list_stale_pods
 from fairlead_controller.plan.status.keys.expiry import (
     CERTIFICATE_WARNING_SECONDS,
-    list_expiry_warnings,
-    summarize_expiry,
 )
 from fairlead_controller.plan.status.keys.inventory import NodeCertificate
+from fairlead_testing.planner.concerns import list_cluster_warnings
+from fairlead_testing.planner.world import build_cluster
 from fairlead_wire.protocol.assignment import CertificateSpec, Observation, Subject
 from fairlead_wire.protocol.task import TaskState
 
@@ -75,10 +77,15 @@ def test_certificate_is_valid_only_by_a_current_report(certificate: NodeCertific
     [(1e9, CERTIFICATE_WARNING_SECONDS + 1, []), (1e9, 0, []), (1e9, 5, [("lab-1",)]), (5, 5, [()])],
 )
 def test_warning_names_the_ca_if_it_limits_the_certificate(
-    ca_expiry: float, certificate_expiry: int, nodes: list[tuple[str, ...]]
+    ca_expiry: float, certificate_expiry: int, nodes: list[tuple[str, ...]], monkeypatch
 ) -> None:
-    expiry = summarize_expiry(KeyName.ETCD, ca_expiry, [build_certificate(TaskState.HEALTHY, certificate_expiry)])
-    assert [concern.nodes for concern in list_expiry_warnings("lab", [expiry], 0)] == nodes
+    certificates = [build_certificate(TaskState.HEALTHY, certificate_expiry)]
+    monkeypatch.setattr("fairlead_controller.plan.status.keys.expiry.list_node_certificates", lambda _: certificates)
+    state = ClusterState(build_cluster(), Fleet())
+    warnings = list_cluster_warnings(
+        state, "ca-expiring", "certificate-expiring", ca_expiries={KeyName.ETCD: ca_expiry}
+    )
+    assert [concern.nodes for concern in warnings] == nodes
 
 
 def test_third_party_pods_in_kube_system_are_listed() -> None:

@@ -14,9 +14,11 @@ from fairlead_controller.model.rolling_operation import RollingKind, RollingOper
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.plan.desired.components.coredns import COREFILE
 from fairlead_controller.plan.impact.network import list_firewall_notes
-from fairlead_controller.plan.status.node_firewall import list_firewall_warnings
 from fairlead_controller.spec.rules import find_problems
 from fairlead_controller.spec.traffic import list_public_ports
+from fairlead_testing.planner.concerns import (
+    list_cluster_warnings,
+)
 from fairlead_testing.planner.world import FILES, ONE_SERVER, World, build_cluster, build_node, build_spec
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.conditions import BOOT_FIREWALL, NODE_FIREWALL, observe_condition
@@ -44,7 +46,9 @@ def read_addresses(world, field="nodes", node="lab-1"):
 
 
 def list_warned_nodes(world):
-    warnings = list(list_firewall_warnings(world.snapshot()))
+    warnings = list(
+        list_cluster_warnings(world.snapshot(), "node-firewall-missing", "node-firewall-failed", "boot-firewall-failed")
+    )
     assert all(warning.warning and warning.subject == NODE_FIREWALL for warning in warnings)
     return [name for warning in warnings for name in warning.nodes]
 

@@ -14,10 +14,11 @@ from fairlead_controller.plan.operations.activities import describe_rolling
 from fairlead_controller.plan.operations.rotation import find_lost_rotation
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.versions import describe_downgrade
-from fairlead_controller.plan.status.concerns import CHANGE, list_concerns
+from fairlead_controller.plan.status.change_concerns import CHANGE
 from fairlead_controller.plan.validation.upgrade.options import return_to_version
 from fairlead_controller.spec.option_schemas import load_option_schemas
 from fairlead_testing.controller.memory_store import MemoryStore
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.rolling_world import NEW_VERSION, OLD_VERSION
 from fairlead_testing.planner.world import ONE_SERVER, build_cluster, build_converged_world, build_spec
 from fairlead_wire.errors import Refused

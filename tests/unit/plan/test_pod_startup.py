@@ -8,8 +8,8 @@ import pytest
 
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
-from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol import conditions
 from fairlead_wire.protocol.conditions import ADMISSION, CORDONED_NODES, DISK_PRESSURE, FOREIGN_CNI, TAINTS
@@ -114,17 +114,16 @@ def test_cordoned_nodes_come_from_newest_reachable_report() -> None:
 @pytest.mark.parametrize(
     ("about", "subjects"),
     [
-        (ExplainScope(), ["admission", "cni", "cordon"]),
-        (ExplainScope(component="pods"), ["admission", "cni", "cordon"]),
+        (ExplainScope(), ["admission", "cni"]),
+        (ExplainScope(component="pods"), ["admission", "cni"]),
         (ExplainScope(node="lab-2"), ["admission", "cni"]),
-        (ExplainScope(node="lab-3"), ["admission", "cordon"]),
+        (ExplainScope(node="lab-3"), ["admission"]),
         (ExplainScope(component="etcd"), []),
     ],
 )
 def test_why_includes_everything_that_blocks_pods_on_the_node(about: ExplainScope, subjects: list[str]) -> None:
     world = make_world()
     report_condition(world, 1, ADMISSION, REJECTION)
-    report_condition(world, 1, CORDONED_NODES, "lab-3")
     report_condition(world, 2, FOREIGN_CNI)
     state = world.snapshot()
     blocking = find_blocking_concerns(state, SUCCEEDED_APPLY, list_concerns(state, SUCCEEDED_APPLY), (), about)

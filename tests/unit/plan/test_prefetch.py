@@ -10,8 +10,12 @@ from fairlead_controller.model.cluster_state import ClusterState, NodeImages
 from fairlead_controller.model.move import MoveAction
 from fairlead_controller.plan.rollout import moves, schedule
 from fairlead_controller.plan.rollout.prefetch import describe_prefetch_failures, list_images_to_prefetch
-from fairlead_controller.plan.status.concerns import CHANGE, list_concerns
-from fairlead_controller.plan.status.rolling_status import list_pause_warnings
+from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
+from fairlead_controller.plan.status.change_concerns import CHANGE
+from fairlead_testing.planner.concerns import (
+    list_cluster_warnings,
+    list_concerns,
+)
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import World, build_cluster, build_node
 
@@ -76,7 +80,11 @@ def test_failed_pull_is_a_concern_without_an_operation(world: World) -> None:
 
 def test_pause_is_a_warning_only_while_replacements_remain(world: World) -> None:
     def list_warnings(paused):
-        return list(list_pause_warnings(replace(world.snapshot(), cluster=replace(world.cluster, paused=paused))))
+        return list(
+            list_cluster_warnings(
+                replace(world.snapshot(), cluster=replace(world.cluster, paused=paused)), "rollout-paused"
+            )
+        )
 
     assert list_warnings(paused=False) == []
     [warning] = list_warnings(paused=True)
@@ -90,3 +98,11 @@ def test_change_without_new_images_needs_no_prefetch(world: World) -> None:
     state = world.snapshot()
     assert list_images_to_prefetch(state) == {}
     assert "" in collect_wait_reasons(replace(state, images={}))["lab-1"]
+
+
+def test_why_reports_a_failed_pull_once(world: World) -> None:
+    state = world.snapshot()
+    image = list_images_to_prefetch(state)["id-lab-1"][0]
+    state = replace(state, images={"id-lab-1": NodeImages(failed=image, error="no route")})
+    [blocker] = find_blocking_concerns(state, None, list_concerns(state, None), (), ExplainScope())
+    assert (blocker.concern.code, bool(blocker.waiting)) == ("image-pull-failed", True)

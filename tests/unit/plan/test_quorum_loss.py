@@ -9,9 +9,11 @@ import pytest
 from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.placement.etcd_bootstrap import format_peer_url
-from fairlead_controller.plan.status.concerns import list_concerns
-from fairlead_controller.plan.status.quorum_loss import describe_fault_tolerance, find_quorum_loss, find_split_brain
+from fairlead_controller.plan.status.quorum_loss import describe_fault_tolerance, find_quorum_loss
 from fairlead_controller.plan.status.unreachable_advice import advise_on_unreachable
+from fairlead_testing.planner.concerns import (
+    list_concerns,
+)
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Observation, Subject
@@ -143,7 +145,7 @@ def test_quorum_is_lost_when_one_of_two_real_members_fails() -> None:
 
 def test_healthy_members_of_different_etcd_clusters_are_a_split_brain() -> None:
     world = create_world(3)
-    assert find_split_brain(world.snapshot()) is None
+    assert list_concerns(world.snapshot(), SUCCEEDED_APPLY) == ()
     report_members(world, "lab-1", "lab-1")
     (split,) = list_concerns(world.snapshot(), SUCCEEDED_APPLY)
     assert split.nodes == ("lab-1", "lab-2")
@@ -165,3 +167,13 @@ def test_unreachable_node_advice_depends_on_role_and_recovery(
     world.away = {name}
     unreachable = [replace(node, recovery=recovery) for node in world.nodes if node.name == name]
     assert advise_on_unreachable(world.snapshot(), unreachable).split("`")[1::2] == command
+
+
+def test_old_report_of_a_silent_member_does_not_prove_quorum() -> None:
+    world = create_world(3)
+    world.away = {"lab-3"}
+    report_unhealthy(world, "lab-1", "etcd")
+    state = world.snapshot()
+    assert describe_fault_tolerance(state, ["lab-3"])
+    silent = replace(state, fleet=replace(state.fleet, silent=frozenset({"id-lab-2"})))
+    assert not describe_fault_tolerance(silent, ["lab-3"])

@@ -10,7 +10,8 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.status.causes import CONTAINER_DIED, EventHistory, find_causes
-from fairlead_controller.plan.status.concerns import DOCKER_REMEDY, LOGS_REMEDY, list_concerns
+from fairlead_controller.plan.status.component_concerns import DOCKER_REMEDY, LOGS_REMEDY
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Observation, ObservationReason, Subject
 from fairlead_wire.protocol.codec import from_message

@@ -11,9 +11,12 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.operations.restore.advance import fail_phase
-from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, list_lost_node_concerns
-from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.status.restore_explanations import explain_running_restore
+from fairlead_testing.planner.concerns import (
+    list_backup_concerns,
+    list_concerns,
+    list_fleet_concerns,
+)
 from fairlead_testing.planner.restore_world import NOW, RECORD, RestoreWorld, build_restore_world
 from fairlead_testing.planner.terms import assert_mentions
 
@@ -91,7 +94,7 @@ def test_completed_recovery_warns_about_lost_nodes_and_later_about_its_confirmat
     world = build_world_without("lab-1", "lab-2")
     world.recover()
     world.run_until()
-    (lost,) = list_lost_node_concerns(world.nodes)
+    (lost,) = list_fleet_concerns("node-lost", lost_nodes={"lab": [node.name for node in world.nodes if node.lost]})
     assert (lost.nodes, lost.warning) == (("lab-1", "lab-2"), True)
     assert list_backup_concerns(world.cluster, BackupStatus(), NOW + 3600) == ()
     concerns = list_backup_concerns(world.cluster, BackupStatus(), NOW + 2 * 86_400)

@@ -9,7 +9,8 @@ import pytest
 
 from fairlead_controller.model.backups import volumes as model
 from fairlead_controller.plan.operations.volumes import PHASES, abandon_operation, fail_operation
-from fairlead_controller.plan.status.volume_concerns import BackupProblem, assess_volumes
+from fairlead_controller.plan.status.volume_health import BackupProblem, assess_volumes
+from fairlead_testing.planner.concerns import list_volume_concerns
 from fairlead_testing.planner.world import build_cluster
 
 NOW, HOUR = 1_800_000_000.0, 3600
@@ -21,6 +22,10 @@ def build_operation(action, phase, hours=0.0, error=""):
     return model.VolumeOperation(
         "op", "lab", action, phase, VOLUME, "lab-1", error=error, updated_at=NOW - hours * HOUR
     )
+
+
+def list_warnings(status):
+    return list_volume_concerns(build_cluster(), status, NOW)
 
 
 def assess(hours=None, verified_at=1.0, is_suspect=False, scheduled=True, since=0.0, volumes=(VOLUME,), **inventory):
@@ -52,7 +57,7 @@ def assess(hours=None, verified_at=1.0, is_suspect=False, scheduled=True, since=
 )
 def test_backup_problem(facts, problem):
     status = assess(**facts)
-    assert (status.volumes[0].problem, len(status.concerns)) == (problem, bool(problem))
+    assert (status.volumes[0].problem, len(list_warnings(status))) == (problem, bool(problem))
 
 
 @pytest.mark.parametrize(("hours", "verified_at", "problem"), [(1, 1.0, None), (1, 0.0, "failed"), (3, 1.0, "failed")])
@@ -64,19 +69,19 @@ def test_bucket_decides_whether_a_backup_from_a_restored_database_failed(hours, 
 
 def test_failed_cleanup_is_reported_without_a_schedule():
     record = model.VolumeRepository("path", VOLUME, needs_prune=True, cleanup_error="No restic.")
-    [concern] = assess_volumes(build_cluster(), model.VolumeInventory((), (record,)), {}, 0.0, NOW).concerns
+    [concern] = list_warnings(assess_volumes(build_cluster(), model.VolumeInventory((), (record,)), {}, 0.0, NOW))
     assert (concern.subject, concern.warning) == ("volume-cleanup", True)
 
 
 def test_volumes_with_the_same_problem_share_a_warning():
-    [concern] = assess(volumes=[VOLUME, replace(VOLUME, claim="shop/files")]).concerns
+    [concern] = list_warnings(assess(volumes=[VOLUME, replace(VOLUME, claim="shop/files")]))
     assert "shop/db and shop/files" in concern.reason
 
 
 def test_unusable_bucket_is_reported_instead_of_missing_backups_once_the_schedule_has_run():
-    assert [concern.subject for concern in assess(bucket_error="Denied.").concerns] == ["volume-storage"]
+    assert [concern.subject for concern in list_warnings(assess(bucket_error="Denied."))] == ["volume-storage"]
     for facts in ({"scheduled": False}, {"since": NOW - 10}):
-        assert assess(bucket_error="Denied.", cluster_error="Unreachable.", **facts).concerns == ()
+        assert list_warnings(assess(bucket_error="Denied.", cluster_error="Unreachable.", **facts)) == ()
 
 
 @pytest.mark.parametrize(
@@ -95,14 +100,14 @@ def test_unusable_bucket_is_reported_instead_of_missing_backups_once_the_schedul
 )
 def test_operation_warning_needs_no_schedule(moves, warns):
     status = assess(scheduled=False, operations=[build_operation("move", *move) for move in moves])
-    assert [concern.subject for concern in status.concerns] == ["volume"] * warns
+    assert [concern.subject for concern in list_warnings(status)] == ["volume"] * warns
 
 
 @pytest.mark.parametrize(("started_at", "warns"), [(inf, False), (NOW - HOUR, False), (NOW - 7 * HOUR, True)])
 def test_time_in_the_queue_is_not_a_stuck_restore(started_at, warns):
     inventory = model.VolumeInventory(operations=(build_operation("restore", "stage", 10),))
     status = assess_volumes(build_cluster(), inventory, {}, 0.0, NOW, start_times={"op": started_at})
-    assert bool(status.concerns) == warns
+    assert bool(list_warnings(status)) == warns
 
 
 def test_each_backup_problem_has_an_alert():

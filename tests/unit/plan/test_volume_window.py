@@ -9,7 +9,8 @@ import pytest
 from fairlead_controller.model.backups import volumes as model
 from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_schedule import list_due_backups, needs_backup_after
-from fairlead_controller.plan.status.volume_concerns import assess_volumes
+from fairlead_controller.plan.status.volume_health import assess_volumes
+from fairlead_testing.planner.concerns import list_volume_concerns
 from fairlead_testing.planner.world import build_cluster
 
 HOUR = 3600
@@ -87,4 +88,4 @@ def test_closed_window_causes_no_warning_and_hides_none(interval, last, enabled,
     cluster = build_cluster(backups={"volumes": {"window": NIGHT, "interval": interval}})
     for hour in range(max(last, restarted), 100):
         status = assess_volumes(cluster, build_inventory(last), {}, restarted * HOUR, hour * HOUR, enabled * HOUR)
-        assert bool(status.concerns) == (hour > overdue), hour
+        assert bool(list_volume_concerns(cluster, status, hour * HOUR)) == (hour > overdue), hour

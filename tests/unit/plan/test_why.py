@@ -20,10 +20,10 @@ from fairlead_controller.model.explanation import Explanation
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, RequestedChange
-from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.status.explain import build_explanations, list_places_to_explain
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
 from fairlead_controller.plan.status.unassigned_nodes import explain_unassigned_node
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Observation, ObservationReason, Subject
 from fairlead_wire.protocol.task import TaskState
@@ -353,3 +353,11 @@ def test_a_revision_that_succeeded_is_not_blamed_for_a_later_fault() -> None:
     scene.report_task("lab-2", "kubelet", TaskState.UNHEALTHY, "not Ready", minutes=3)
     [explanation] = scene.explain(ALL)
     assert not any("maxPods" in fact.message for fact in explanation.facts)
+
+
+def test_docker_outage_without_an_end_event_is_not_blamed_later() -> None:
+    scene = Scene()
+    scene.log_event("docker-away", 20, "lab-2")  # a shutdown, after which the agent started again
+    scene.report_task("lab-2", "kubelet", TaskState.UNHEALTHY, "connection refused")
+    [explanation] = scene.explain(ExplainScope())
+    assert (explanation.code, len(explanation.facts)) == ("component-unhealthy", 1)

@@ -12,9 +12,9 @@ from fairlead_controller.model.operation import Operation, OperationKind, Operat
 from fairlead_controller.plan.operations.restore.restore_members import claim_new_members
 from fairlead_controller.plan.operations.restore.stale_nodes import find_stale_nodes
 from fairlead_controller.plan.placement.nodes import place_nodes
-from fairlead_controller.plan.status.concerns import list_concerns
 from fairlead_controller.plan.validation import immutable_fields
 from fairlead_controller.plan.validation.preflight.checks import run_checks
+from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.preflight import build_case
 from fairlead_testing.planner.restore_world import build_restore_world
 from fairlead_testing.planner.world import World, build_cluster, build_fleet, build_node, build_spec

@@ -123,7 +123,10 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
     ) -> clusters_pb2.GetClusterResponse:
         """Return a cluster's status, spec and components."""
         cluster = await self._require_cluster(parse_resource_name(CLUSTERS, request.name))
-        return clusters_pb2.GetClusterResponse(cluster=await self._build_cluster_message(cluster))
+        return clusters_pb2.GetClusterResponse(
+            cluster=await self._build_cluster_message(cluster),
+            effective_spec_json=cluster.spec.model_dump_json(by_alias=True),
+        )
 
     async def GetHookLogs(
         self, request: clusters_pb2.GetHookLogsRequest, context: Any

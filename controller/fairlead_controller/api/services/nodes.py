@@ -29,22 +29,12 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import SortKey, paginate
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, build_not_found_error, parse_resource_name
 from fairlead_controller.api.services.operations import load_operation_message
-from fairlead_controller.api.views.assessment import assess_cluster
-from fairlead_controller.api.views.cluster_status import compute_node_healths, resolve_node_health
-from fairlead_controller.api.views.messages import build_concern_message, build_node_message, to_timestamp
-from fairlead_controller.concurrency.offload import run_planner
+from fairlead_controller.api.views.fleet_status import FleetStatusCollector
+from fairlead_controller.api.views.messages import build_node_message, to_timestamp
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.pools import find_claimed_pool
-from fairlead_controller.plan.desired.eviction import (
-    DEFAULT_THRESHOLDS,
-    find_eviction_thresholds,
-)
-from fairlead_controller.plan.status.cordons import list_cordon_warnings, pick_cordoned
-from fairlead_controller.plan.status.fleet_concerns import list_disk_concerns, list_join_warnings
-from fairlead_controller.plan.status.liveness import list_liveness_warnings
-from fairlead_controller.plan.status.node_firewall import list_firewall_warnings
+from fairlead_controller.plan.status.cordons import pick_cordoned
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.display.fleet_summary import matches_query
 from fairlead_wire.errors import Invalid, Refused
@@ -95,8 +85,9 @@ def _compute_query_timeout(context: Any, limit: float = QUERY_TIMEOUT_SECONDS) -
 class NodeService(nodes_pb2_grpc.NodeServiceServicer):
     """Reads, checks, approves, labels, drains, removes and replaces nodes."""
 
-    def __init__(self, deps: ApiDependencies) -> None:
+    def __init__(self, deps: ApiDependencies, collector: FleetStatusCollector) -> None:
         self._deps = deps
+        self._collector = collector
         self._forgetter = NodeForgetter(deps)
         self._drainer = NodeDrainer(deps)
         self._remover = NodeRemover(deps)
@@ -111,24 +102,10 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         if node is None:
             raise build_not_found_error(NODES, name)
         message = self._build_node_message(node, records)
-        cluster_name = records.get_cluster_name(node)
-        cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(cluster_name))
-        assessment = await assess_cluster(self._deps, cluster, records.last_seen) if cluster is not None else None
-        cluster_concerns: tuple[Concern, ...] = ()
-        if assessment:
-            state = assessment.state
-            liveness = await run_planner(state, list_liveness_warnings, state)
-            join_warnings = list_join_warnings(state, self._deps.join_findings.errors)
-            warnings = (*list_cordon_warnings(state), *join_warnings, *liveness, *list_firewall_warnings(state))
-            cluster_concerns = (*assessment.concerns, *warnings)
-        eviction = find_eviction_thresholds(cluster.spec.spec, message.pool) if cluster else DEFAULT_THRESHOLDS
-        all_concerns = (*cluster_concerns, *list_disk_concerns(name, self._deps.sessions.get_usage(node.id), eviction))
-        message.concerns.extend(
-            build_concern_message(concern, cluster_name) for concern in all_concerns if name in concern.nodes
-        )
-        message.health = resolve_node_health(
-            message, compute_node_healths(assessment).get(node.id) if assessment else None
-        )
+        summary = (await self._collector.collect()).filter_by_clusters(get_caller().clusters)
+        message.concerns.extend(concern for concern in summary.concerns if name in concern.nodes)
+        if name in summary.nodes:
+            message.health = summary.nodes[name].health
         history = (
             nodes_pb2.Usage(time=to_timestamp(at), cpu=permille / 1000, memory_bytes=memory)
             for at, permille, memory in self._deps.sessions.get_usage_history(node.id)

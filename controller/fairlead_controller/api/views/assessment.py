@@ -1,4 +1,4 @@
-"""Loads a cluster's state and concerns, so that all services report the same result."""
+"""Loads the facts for the status checks, so that all services report the same result."""
 
 from __future__ import annotations
 
@@ -6,20 +6,25 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.views.certificates import read_ca_expiries
+from fairlead_controller.api.views.credentials import load_credentials
+from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.disk_usage import ControllerBackupStatus
 from fairlead_controller.model.operation import Operation, OperationState
-from fairlead_controller.plan.status.backup_concerns import list_backup_concerns, select_available
-from fairlead_controller.plan.status.concerns import list_concerns
+from fairlead_controller.plan.status.backup_concerns import select_available
+from fairlead_controller.plan.status.checks import run_checks
+from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts, HealthFacts
 from fairlead_controller.store.port import Repositories
 
 
 @dataclass(frozen=True)
 class ClusterAssessment:
-    """A cluster's state at one moment, with its newest operation, its concerns and its available snapshots."""
+    """A cluster's state at one moment, with its newest operation, its errors and its available snapshots."""
 
     state: ClusterState
     operation: Operation | None
@@ -53,14 +58,65 @@ async def assess_cluster(
     if previous and (previous.operation, previous.backups, vars(previous.state)) == inputs:
         return previous
     last_seen = {**last_seen, **deps.sessions.get_last_seen()}
-    concerns = await run_planner(state, list_concerns, state, operation, last_seen, backups.snapshots)
+    concerns = await run_planner(state, run_checks, HealthFacts(state, operation, backups, last_seen))
     return ClusterAssessment(state, operation, concerns, backups)
 
 
-async def load_backup_concerns(deps: ApiDependencies, cluster: Cluster, backups: BackupStatus) -> tuple[Concern, ...]:
-    """Return the warnings about a cluster's etcd snapshots and volumes."""
-    volumes = await load_volume_status(deps, cluster)
-    return (*list_backup_concerns(cluster, backups, deps.clock.now()), *volumes.concerns)
+async def load_cluster_facts(deps: ApiDependencies, assessment: ClusterAssessment) -> ClusterFacts:
+    """Return the inputs of a cluster's warnings."""
+    state = assessment.state
+    images = deps.images
+    return ClusterFacts(
+        state,
+        assessment.operation,
+        assessment.backups,
+        now=deps.clock.now(),
+        volumes=await load_volume_status(deps, state.cluster),
+        join_errors=dict(deps.join_findings.errors),
+        lookup_image=images.get_platform_images if images.registry and not images.recovering else None,
+        ca_expiries=read_ca_expiries(state.pki),
+    )
+
+
+async def load_fleet_facts(deps: ApiDependencies, unreachable_free_nodes: Mapping[str, float]) -> FleetFacts:
+    """Return the inputs of the checks that belong to no single cluster."""
+    record, nodes, lost_nodes, waiting, s3_settings = await deps.store.read(
+        lambda repositories: (
+            repositories.fleets.get(),
+            repositories.nodes.all(),
+            _read_lost_nodes(repositories),
+            list_waiting_servers(repositories),
+            repositories.s3_settings.get(),
+        )
+    )
+    return FleetFacts(
+        now=deps.clock.now(),
+        record=record,
+        nodes=nodes,
+        unreachable_free_nodes=unreachable_free_nodes,
+        lost_nodes=lost_nodes,
+        waiting_servers=[server for server, _ in waiting],
+        credentials=await load_credentials(deps),
+        disk=await deps.get_disk_usage(),
+        s3_settings=s3_settings,
+        s3_backups=deps.controller_backups.get_status() if deps.controller_backups else ControllerBackupStatus(),
+        node_backups=deps.get_node_backups(),
+        missing_controller_images=list(deps.holder_images.list_missing_images()),
+        lost_images=deps.images.lost.keys() & deps.images.expected.tags,
+        is_refilling=bool(deps.images.recovering),
+        availability=deps.get_availability(),
+        failing_tasks=deps.supervisor.list_failing_tasks(),
+    )
+
+
+def _read_lost_nodes(repositories: Repositories) -> dict[str, list[str]]:
+    """Return the names of the lost nodes by cluster. A lost node has no claim, but its assignment names the cluster."""
+    by_cluster: dict[str, list[str]] = {}
+    for node in repositories.nodes.all():
+        if node.lost and not node.revoked:
+            cluster = repositories.assignments.get(node.id).cluster
+            by_cluster.setdefault(cluster if repositories.clusters.get(cluster) else "", []).append(node.name)
+    return by_cluster
 
 
 def find_rolling_operation(repositories: Repositories, cluster: Cluster) -> Operation | None:

@@ -11,10 +11,9 @@ from cryptography.x509.oid import NameOID
 from fairlead.api.v1 import certificates_pb2
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
-from fairlead_controller.model.cluster_state import ClusterPki, ClusterState
+from fairlead_controller.model.cluster_state import ClusterPki
 from fairlead_controller.model.security.keys import IDENTITY, KeyName, KeyVersion
-from fairlead_controller.plan.status.keys.expiry import CaExpiry, summarize_expiry
-from fairlead_controller.plan.status.keys.inventory import NodeCertificate, list_node_certificates
+from fairlead_controller.plan.status.keys.inventory import NodeCertificate
 
 
 def build_key_messages(pki: ClusterPki) -> Iterator[certificates_pb2.ClusterKey]:
@@ -44,16 +43,13 @@ def build_certificate_message(
     )
 
 
-def summarize_expiries(state: ClusterState) -> tuple[CaExpiry, ...]:
-    """Return the expiry of each CA of a cluster, and of the certificates that it signs."""
-    certificates = list(list_node_certificates(state))
-    return tuple(
-        summarize_expiry(
-            name, min(_read_ca(key.public)[1] for key in (ring.active, ring.previous) if key), certificates
-        )
-        for name, ring in state.pki.rings.items()
+def read_ca_expiries(pki: ClusterPki) -> dict[KeyName, float]:
+    """Return when each CA of a cluster expires. The active and the previous version are both in use."""
+    return {
+        name: min(_read_ca(key.public)[1] for key in (ring.active, ring.previous) if key)
+        for name, ring in pki.rings.items()
         if name.is_ca
-    )
+    }
 
 
 def _list_versions(pki: ClusterPki) -> Iterator[tuple[KeyName, str, KeyVersion]]:

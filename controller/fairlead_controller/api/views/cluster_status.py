@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
@@ -15,7 +15,7 @@ from fairlead_controller.api.views.assessment import (
     ClusterAssessment,
     assess_cluster,
     find_phased_operation,
-    load_backup_concerns,
+    load_cluster_facts,
 )
 from fairlead_controller.api.views.helm_status import build_helm_release_messages
 from fairlead_controller.api.views.messages import (
@@ -38,6 +38,8 @@ from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.status.addon_health import compute_addon_statuses
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
 from fairlead_controller.plan.status.backup_concerns import find_failed_verification, find_newest_verified
+from fairlead_controller.plan.status.checks import BACKUP_CHECKS, run_checks
+from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.spec.inherited_protections import list_inherited_settings
 from fairlead_controller.store.port import Revision
 from fairlead_wire.display.component_counts import UNKNOWN
@@ -58,6 +60,7 @@ class ClusterView:
     revision: Revision
     backup_concerns: tuple[Concern, ...]
     phased_operation: Operation | None
+    facts: ClusterFacts = field(compare=False)  # it has the time, and the message does not depend on it
 
     @property
     def state(self) -> ClusterState:
@@ -69,9 +72,7 @@ class ClusterView:
         message = self.build_summary()
         nodes = [node for _, node in list_cluster_nodes(self.state)]
         message.nodes.extend(node.name for node in nodes)
-        message.concerns.extend(
-            build_concern_message(concern, self.state.cluster.name) for concern in self.assessment.concerns
-        )
+        message.concerns.extend(map(build_concern_message, self.assessment.concerns))
         if not brief:
             message.spec_yaml = self.revision.spec_yaml
             message.inherited_settings.extend(list_inherited_settings(self.state.cluster, message.spec_yaml))
@@ -92,7 +93,7 @@ class ClusterView:
             create_time=to_timestamp(self.revision.first_accepted_at),
             update_time=to_timestamp(self.revision.accepted_at),
             last_snapshot_time=to_timestamp(backups.snapshots[0].created_at if backups.snapshots else 0),
-            backups=build_backup_summary(cluster.name, backups, self.backup_concerns),
+            backups=build_backup_summary(backups, self.backup_concerns),
             phased_operation=self._build_phased_operation(),
             paused=cluster.paused,
             security=build_security_summary(cluster),
@@ -173,8 +174,8 @@ async def load_cluster_view(
     if revision is None:
         return None
     assessment = await assess_cluster(deps, cluster, last_seen, previous)
-    backup_concerns = await load_backup_concerns(deps, cluster, assessment.backups)
-    return ClusterView(assessment, revision, backup_concerns, phased_operation)
+    facts = await load_cluster_facts(deps, assessment)
+    return ClusterView(assessment, revision, run_checks(facts, BACKUP_CHECKS), phased_operation, facts)
 
 
 def list_component_statuses(
@@ -249,7 +250,7 @@ def _compute_node_health(assignment: Assignment | None, observed: NodeObservatio
 _NODE_HEALTH = ClusterMemo(_compute_node_health)
 
 
-def build_backup_summary(cluster: str, status: BackupStatus, concerns: Iterable[Concern]) -> clusters_pb2.BackupSummary:
+def build_backup_summary(status: BackupStatus, concerns: Iterable[Concern]) -> clusters_pb2.BackupSummary:
     """Build the API message that summarizes a cluster's available snapshots, its schedule and its warnings."""
     snapshots = status.snapshots
     verified = find_newest_verified(status.snapshots)
@@ -263,7 +264,7 @@ def build_backup_summary(cluster: str, status: BackupStatus, concerns: Iterable[
         verification_failed=find_failed_verification(snapshots) is not None,
         copies={location.value: sum(location in stored for stored in locations) for location in CopyLocation},
         failing_steps=[failure.step.value for failure in status.failures],
-        concerns=[build_concern_message(concern, cluster) for concern in concerns],
+        concerns=map(build_concern_message, concerns),
     )
 
 

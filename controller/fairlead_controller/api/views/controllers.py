@@ -1,19 +1,13 @@
-"""Reports the leader, the standbys and the database for `GetFleet`, the concerns, the metrics and the dashboard."""
+"""Reports the leader, the standbys and the database for `GetFleet`, the metrics and the dashboard."""
 
 from __future__ import annotations
-
-from collections.abc import Sequence
 
 from fairlead.api.v1 import controllers_pb2 as pb
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.messages import build_concern_message, to_timestamp
-from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.controllers import ControllerRecord, ControllerRole
-from fairlead_controller.plan.status.controllers import (
-    SHARED_STORAGE,
-    describe_unshared_storage,
-    list_availability_concerns,
-)
+from fairlead_controller.plan.status.checks import AVAILABILITY_CHECKS, run_checks
+from fairlead_controller.plan.status.facts import FleetFacts
 
 _ROLES = {
     ControllerRole.LEADER: pb.CONTROLLER_ROLE_LEADER,
@@ -24,26 +18,16 @@ _ROLES = {
 _REPLICATION = {None: pb.REPLICATION_UNSPECIFIED, True: pb.REPLICATION_SYNCHRONOUS, False: pb.REPLICATION_ASYNCHRONOUS}
 
 
-async def read_availability_concerns(deps: ApiDependencies) -> Sequence[Concern]:
-    """Return the warnings about the controllers, their storage and PostgreSQL's replication."""
-    status = deps.get_availability()
-    concerns = [*list_availability_concerns(status)]
-    ids = {controller.name: controller.shared_dir_id for controller in status.list_running()}
-    if len({*ids.values()}) > 1:
-        s3 = await deps.store.read(lambda repositories: repositories.s3_settings.get())
-        if (warning := describe_unshared_storage(ids, s3)) is not None:
-            concerns.append(Concern((), SHARED_STORAGE, warning[0], cure=warning[1], warning=True))
-    return concerns
-
-
 async def read_high_availability(deps: ApiDependencies) -> pb.HighAvailability:
     """Return the API message with the database, the controllers and the warnings about them."""
     status = deps.get_availability()
+    s3_settings = await deps.store.read(lambda repositories: repositories.s3_settings.get())
+    facts = FleetFacts(now=deps.clock.now(), availability=status, s3_settings=s3_settings)
     return pb.HighAvailability(
         database=pb.DATABASE_KIND_POSTGRESQL if status.uses_postgres else pb.DATABASE_KIND_SQLITE,
         replication=_REPLICATION[status.is_synchronous],
         controllers=map(_build_controller_message, status.controllers),
-        concerns=[build_concern_message(concern, "") for concern in await read_availability_concerns(deps)],
+        concerns=map(build_concern_message, run_checks(facts, AVAILABILITY_CHECKS)),
     )
 
 

@@ -18,21 +18,27 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationKind
+from fairlead_controller.plan.desired.connectivity_checks import PODS
 from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.operations.restore.progress import is_running
-from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
 from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange
-from fairlead_controller.plan.status.explain import EXPLAINABLE_SUBJECTS, build_explanations, list_places_to_explain
+from fairlead_controller.plan.status.checks import NODE_CORDONED, OPERATION_STOPPED, ROLLOUT_PAUSED
+from fairlead_controller.plan.status.explain import (
+    EXPLAINABLE_SUBJECTS,
+    HEALTHY_REMARK,
+    build_explanations,
+    list_places_to_explain,
+)
 from fairlead_controller.plan.status.helm_concerns import SUBJECT_PREFIX
-from fairlead_controller.plan.status.restore_explanations import add_warnings, explain_concern, explain_running_restore
-from fairlead_controller.plan.status.rolling_status import explain_phase, list_stop_concerns
+from fairlead_controller.plan.status.restore_explanations import explain_running_restore
+from fairlead_controller.plan.status.rolling_status import explain_phase
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
 from fairlead_controller.plan.status.unassigned_nodes import explain_unassigned_node
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.display.formatting import to_epoch_seconds
 from fairlead_wire.errors import Missing
-from fairlead_wire.kubernetes.helm_releases import KIND
+from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.security.identity import Principal
 
 MAX_EXPLANATIONS = 20
@@ -65,10 +71,32 @@ async def explain_resources(
     """Explain the state of the named nodes, clusters, components or Helm releases. Raises `Missing` for other names."""
     fleet = await deps.store.read(partial(_read_visible_fleet, caller))
     target = _resolve_names(names, fleet)
+    results = await _explain_target(deps, target, fleet)
+    summary = (await collector.collect()).filter_by_clusters(caller.clusters)
+    explained = {(item.cluster, item.code) for item in results}
+    concerns = map(_explain_status_concern, _select_concerns(summary.concerns, target, fleet))
+    # A cluster's errors were traced above, together with the work that they block.
+    others = [
+        item for item in concerns if (item.well or not item.cluster) and (item.cluster, item.code) not in explained
+    ]
+    return _order_explanations(results, others)
+
+
+def _order_explanations(results: Sequence[Explanation], others: Sequence[Explanation]) -> tuple[Explanation, ...]:
+    """Return the first problems and all warnings. The healthy results are included only if there is no problem."""
+    warnings = [item for item in others if item.well]
+    if problems := [item for item in (*results, *others) if not item.well]:
+        return (*problems[:MAX_EXPLANATIONS], *warnings)
+    healthy = [replace(item, remark="") if warnings and item.remark == HEALTHY_REMARK else item for item in results]
+    return (*healthy[:MAX_EXPLANATIONS], *warnings)
+
+
+async def _explain_target(deps: ApiDependencies, target: ExplainScope, fleet: _VisibleFleet) -> list[Explanation]:
+    """Explain the selected free node, or the selected parts of each cluster."""
     node_cluster = fleet.find_node_cluster(target.node)
     if target.node and not node_cluster:
         [node] = (item for item in fleet.nodes if item.name == target.node)
-        return (await _explain_free_node(deps, node, fleet.clusters),)
+        return [] if node.lost else [await _explain_free_node(deps, node, fleet.clusters)]
     if target.cluster and node_cluster not in ("", target.cluster):
         raise Missing(
             f"Node {target.node} is not in cluster {target.cluster}.",
@@ -79,23 +107,19 @@ async def explain_resources(
     if target.release:
         clusters = _select_by_helm_release(clusters, target.release)
         target = replace(target, node="")
-    results = [item for cluster in clusters for item in await _explain_cluster(deps, cluster, target)]
-    problems = [item for item in results if not item.well]
-    concerns: list[Explanation] = []
-    if not target.component:
-        summary = (await collector.collect()).filter_by_clusters(caller.clusters)
-        concerns = [_explain_status_concern(item) for item in _select_concerns(summary.concerns, target, fleet)]
-    # If anything has a problem, omit the warnings and the healthy clusters.
-    problems += [item for item in concerns if not item.well and not item.cluster]
-    if problems or not results:
-        return tuple(problems)[:MAX_EXPLANATIONS]
-    return tuple(add_warnings(results, concerns))[:MAX_EXPLANATIONS]
+    return [item for cluster in clusters for item in await _explain_cluster(deps, cluster, target)]
 
 
 def _select_concerns(
     concerns: Sequence[concerns_pb2.Concern], target: ExplainScope, fleet: _VisibleFleet
 ) -> Sequence[concerns_pb2.Concern]:
-    """Return the concerns of `fairlead status` that affect the selected node or cluster."""
+    """Return the concerns of `fairlead status` that affect the selected node, component or cluster."""
+    if target.component:
+        concerns = [
+            concern
+            for concern in concerns
+            if concern.subject == target.component or (target.component == PODS and concern.code == NODE_CORDONED)
+        ]
     if target.node:
         return [concern for concern in concerns if target.node in concern.nodes]
     if not target.cluster:
@@ -114,7 +138,7 @@ def _explain_status_concern(concern: concerns_pb2.Concern) -> Explanation:
     fact = Fact(concern.reason.rstrip("."), to_epoch_seconds(concern.since), True, tuple(concern.nodes))
     cluster = strip_collection(CLUSTERS, concern.cluster)
     is_warning = concern.severity == concerns_pb2.CONCERN_SEVERITY_WARNING
-    return Explanation(cluster, (fact,), concern.cure, concern.cause, well=is_warning)
+    return Explanation(cluster, (fact,), concern.cure, concern.cause, is_warning, concern.code)
 
 
 def _select_by_helm_release(clusters: Sequence[Cluster], key: str) -> list[Cluster]:
@@ -149,7 +173,7 @@ def _resolve_names(names: Iterable[str], fleet: _VisibleFleet) -> ExplainScope:
             target = replace(target, cluster=cluster)
         elif component in EXPLAINABLE_SUBJECTS:
             target = replace(target, component=component)
-        elif key := next((key for key in releases if name in (key, f"{KIND}/{key}")), ""):
+        elif key := next((key for key in releases if name in (key, HelmTarget(key).name)), ""):
             target = replace(target, component=f"{SUBJECT_PREFIX}{key}")
         else:
             candidates = (*sorted(nodes), *sorted(clusters), *EXPLAINABLE_SUBJECTS, *sorted(releases))
@@ -168,8 +192,6 @@ def _build_unknown_name_error(name: str, candidates: Sequence[str]) -> Missing:
 
 async def _explain_free_node(deps: ApiDependencies, node: Node, clusters: Sequence[Cluster]) -> Explanation:
     """Explain why a node is not in any cluster."""
-    if concern := next(list_lost_node_concerns([node]), None):
-        return explain_concern("", concern)
     stored = await deps.store.read(lambda repositories: repositories.nodes.get_last_seen())
     last_seen = max(stored.get(node.id, 0.0), deps.sessions.get_last_seen().get(node.id, 0.0))
     return explain_unassigned_node(node, clusters, node.id in deps.sessions.get_connected_ids(), last_seen)
@@ -192,8 +214,9 @@ async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: Expl
     phases: list[Explanation] = []
     if cluster.rolling is not None and assessment.operation is not None and not (target.node or target.component):
         # The phase explains its own error, and why the remaining changes wait.
-        phases = [*explain_phase(assessment.state, assessment.operation, WATCH_HINT)]
-        other_concerns = set(assessment.concerns).difference(list_stop_concerns(cluster))
+        code = OPERATION_STOPPED if cluster.rolling.error else ROLLOUT_PAUSED if cluster.paused else ""
+        phases = [replace(item, code=code) for item in explain_phase(state, assessment.operation, WATCH_HINT)]
+        other_concerns = {concern for concern in assessment.concerns if concern.code != OPERATION_STOPPED}
         problems = tuple(problem for problem in problems if problem.concern in other_concerns)
     locations = list_places_to_explain(assessment.state, problems, target)
     history = await deps.store.read(partial(_read_history, assessment=assessment, locations=locations))

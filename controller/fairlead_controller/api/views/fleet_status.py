@@ -2,31 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 
 from fairlead.api.v1 import clusters_pb2, fleet_pb2, nodes_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.views.assessment import ClusterAssessment
-from fairlead_controller.api.views.certificates import summarize_expiries
+from fairlead_controller.api.views.assessment import ClusterAssessment, load_fleet_facts
 from fairlead_controller.api.views.cluster_status import (
     ClusterView,
     compute_node_healths,
     load_cluster_view,
     resolve_node_health,
 )
-from fairlead_controller.api.views.controllers import read_availability_concerns
-from fairlead_controller.api.views.credentials import load_credentials
 from fairlead_controller.api.views.messages import build_concern_message, build_node_message, build_operation_message
-from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.phases import add_phases, add_rolling_phases
 from fairlead_controller.api.views.shared_cache import SharedCache
 from fairlead_controller.concurrency.offload import run_planner, run_sized
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.disk_usage import ControllerBackupStatus
 from fairlead_controller.model.node import Claim, Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.pools import find_claimed_pool
@@ -36,19 +31,10 @@ from fairlead_controller.plan.desired.eviction import (
     find_eviction_thresholds,
 )
 from fairlead_controller.plan.memo import Memo
-from fairlead_controller.plan.status import fleet_concerns
-from fairlead_controller.plan.status.backup_concerns import list_lost_node_concerns
-from fairlead_controller.plan.status.cordons import find_cordoned, list_cordon_warnings
-from fairlead_controller.plan.status.image_builds import list_image_warnings, list_lost_image_warnings
-from fairlead_controller.plan.status.ingress_certificates import list_certificate_warnings
-from fairlead_controller.plan.status.ingress_collisions import list_collision_warnings
-from fairlead_controller.plan.status.keys.clocks import find_clock_evidence, list_clock_warnings
-from fairlead_controller.plan.status.keys.credentials import list_credential_warnings
-from fairlead_controller.plan.status.keys.expiry import CaExpiry, list_expiry_warnings
-from fairlead_controller.plan.status.liveness import list_liveness_warnings
-from fairlead_controller.plan.status.node_backup_concerns import list_node_backup_concerns
-from fairlead_controller.plan.status.node_firewall import list_firewall_warnings
-from fairlead_controller.plan.status.rolling_status import list_pause_warnings
+from fairlead_controller.plan.status.checks import run_checks
+from fairlead_controller.plan.status.cordons import find_cordoned
+from fairlead_controller.plan.status.facts import NodeFacts
+from fairlead_controller.plan.status.keys.expiry import CaExpiry, summarize_expiries
 from fairlead_wire.display.fleet_summary import ExpirySummary, FleetSummary
 from fairlead_wire.protocol.usage import Usage
 
@@ -56,8 +42,8 @@ MAX_REPORTED_STEPS = 8
 _DONE_STATES = ("healthy", "completed", "removed")
 
 
-_NodeStatus = tuple[nodes_pb2.Node, list[tuple[str, Concern]]]
-"""A node's API message and its disk warnings, each paired with the cluster name."""
+_NodeStatus = tuple[nodes_pb2.Node, tuple[Concern, ...]]
+"""A node's API message and the concerns of its own checks."""
 
 
 @dataclass(frozen=True)
@@ -71,10 +57,10 @@ class _FleetNodes:
     claims: Mapping[str, Claim]
     unreachable_since: Mapping[str, float]
 
-    def list_unreachable_free_nodes(self) -> list[Node]:
-        """Return the disconnected nodes that no cluster reports."""
+    def find_unreachable_free_nodes(self) -> dict[str, float]:
+        """Return when each disconnected node that no cluster reports was last seen, by name."""
         free_nodes = (node for node in self.nodes if node.id not in self.claims and not node.lost)
-        return [node for node in free_nodes if node.id in self.unreachable_since]
+        return {node.name: self.unreachable_since[node.id] for node in free_nodes if node.id in self.unreachable_since}
 
 
 class FleetStatusCollector:
@@ -87,8 +73,6 @@ class FleetStatusCollector:
         self._deps = deps
         self._nodes = Memo(_build_node_status)
         self._clusters = Memo(lambda view: (view.build_summary(), compute_node_healths(view.assessment)))
-        self._expiries = Memo(summarize_expiries)
-        self._clock_evidence = Memo(find_clock_evidence)
         self._assessments: Mapping[str, ClusterAssessment] = {}
         self.cache = SharedCache(deps.feed, self.collect, cooldown_factor=5)
 
@@ -109,22 +93,21 @@ class FleetStatusCollector:
         fleet = self._observe_nodes(nodes, claims, stored_last_seen)
         node_statuses = await self._collect_node_statuses(fleet, clusters, views, health)
 
-        # Each concern is paired with the name of its cluster, or with "" if it belongs to the fleet.
-        concerns, expiries = await self._collect_cluster_concerns(views, len(fleet.nodes))
-        concerns += [("", concern) for concern in list_lost_node_concerns(fleet.nodes)]
-        for _, disk_warnings in node_statuses.values():
-            concerns += disk_warnings
-        concerns += list_credential_warnings(await load_credentials(self._deps), self._deps.clock.now())
-        for concern in await self._list_fleet_concerns(fleet.list_unreachable_free_nodes(), fleet.unreachable_since):
-            concerns.append(("", concern))
-        concerns.sort(key=lambda item: item[1].warning)  # problems before warnings
+        concerns: list[Concern] = []
+        for view in views.values():
+            concerns += view.assessment.concerns
+            concerns += await run_planner(view.state, run_checks, view.facts)
+        for _, node_concerns in node_statuses.values():
+            concerns += node_concerns
+        concerns += run_checks(await load_fleet_facts(self._deps, fleet.find_unreachable_free_nodes()))
+        concerns.sort(key=lambda concern: concern.warning)  # errors first
 
         return FleetSummary(
             {name: message for name, (message, _) in node_statuses.items()},
             summaries,
-            [build_concern_message(concern, cluster) for cluster, concern in concerns],
+            [*map(build_concern_message, concerns)],
             await self._summarize_running_operations(views),
-            {name: [*map(_convert_expiry, entries)] for name, entries in expiries.items()},
+            {name: [*map(_convert_expiry, summarize_expiries(view.facts))] for name, view in views.items()},
         )
 
     def get_snapshots(self, cluster: str) -> Sequence[SnapshotRecord]:
@@ -205,77 +188,6 @@ class FleetStatusCollector:
         inputs = [(node.name, get_node_inputs(node)) for node in fleet.nodes]
         return await run_sized(len(fleet.nodes), self._nodes.get_many, "", inputs)
 
-    async def _collect_cluster_concerns(
-        self, views: Mapping[str, ClusterView], fleet_size: int
-    ) -> tuple[list[tuple[str, Concern]], Mapping[str, Sequence[CaExpiry]]]:
-        """Return the clusters' concerns in the order of display, and the expiry dates of each cluster's CAs."""
-        concerns: list[tuple[str, Concern]] = []
-
-        def add(cluster: str, new_concerns: Iterable[Concern]) -> None:
-            concerns.extend((cluster, concern) for concern in new_concerns)
-
-        for name, view in views.items():
-            add(name, view.assessment.concerns)
-        for name, view in views.items():
-            add(name, await self._list_cluster_warnings(view.assessment.state))
-        inputs = [(name, (view.assessment.state,)) for name, view in views.items()]
-        expiries = await run_sized(fleet_size, self._expiries.get_many, "", inputs)
-        for name, entries in expiries.items():
-            add(name, list_expiry_warnings(name, entries, self._deps.clock.now()))
-        clock_evidence = await run_sized(fleet_size, self._clock_evidence.get_many, "", inputs)
-        for name, certificates in clock_evidence.items():
-            add(name, list_clock_warnings(certificates, self._deps.clock.now()))
-        for name, view in views.items():
-            add(name, view.backup_concerns)
-        return concerns, expiries
-
-    async def _list_cluster_warnings(self, state: ClusterState) -> Iterable[Concern]:
-        """Return the concerns that leave a cluster ready, such as cordoned nodes and new image builds."""
-        images = self._deps.images
-        is_settled = images.registry and not images.recovering
-        image_warnings = list_image_warnings(state, images.get_platform_images) if is_settled else ()
-        return (
-            *list_pause_warnings(state),
-            *list_cordon_warnings(state),
-            *fleet_concerns.list_join_warnings(state, self._deps.join_findings.errors),
-            *await run_planner(state, list_liveness_warnings, state),
-            *list_firewall_warnings(state),
-            *list_certificate_warnings(state),
-            *list_collision_warnings(state),
-            *image_warnings,
-        )
-
-    async def _list_fleet_concerns(
-        self, unreachable: Sequence[Node], last_seen: Mapping[str, float]
-    ) -> Iterable[Concern]:
-        """Return the concerns that belong to no cluster: those of the controller, free nodes and waiting servers."""
-        deps = self._deps
-        backups = self._deps.controller_backups
-        s3_status = backups.get_status() if backups else ControllerBackupStatus()
-        fleet, nodes, waiting = await deps.store.read(
-            lambda repositories: (
-                repositories.fleets.get(),
-                repositories.nodes.all(),
-                list_waiting_servers(repositories),
-            )
-        )
-        return (
-            *(
-                fleet_concerns.list_controller_concerns(fleet, await deps.get_disk_usage(), deps.clock.now())
-                if fleet
-                else ()
-            ),
-            *fleet_concerns.list_s3_backup_concerns(s3_status),
-            *list_node_backup_concerns(deps.get_node_backups(), s3_status, nodes, deps.clock.now()),
-            *list_lost_image_warnings(
-                deps.images.lost.keys() & deps.images.expected.tags, bool(deps.images.recovering)
-            ),
-            *deps.holder_images.list_concerns(),
-            *await read_availability_concerns(deps),
-            *fleet_concerns.list_unassigned_node_concerns(unreachable, last_seen),
-            *fleet_concerns.list_waiting_server_concerns([server for server, _ in waiting]),
-        )
-
     async def _summarize_running_operations(self, views: Mapping[str, ClusterView]) -> list[fleet_pb2.Change]:
         """Return the progress of each cluster's running operation."""
         changes = []
@@ -316,12 +228,9 @@ def _build_node_status(
     pool: str,
     eviction: EvictionThresholds,
 ) -> _NodeStatus:
-    """Return a node's API message and its disk warnings."""
+    """Return a node's API message and the concerns of its own checks."""
     message = build_node_message(node, claim, unreachable_since is None, unreachable_since or 0.0, usage)
     message.health = resolve_node_health(message, health)
     message.cordoned = cordoned
     message.pool = pool
-    return message, [
-        (claim.cluster if claim else "", concern)
-        for concern in fleet_concerns.list_disk_concerns(node.name, usage, eviction)
-    ]
+    return message, run_checks(NodeFacts(node, claim.cluster if claim else "", usage, eviction))

@@ -88,9 +88,10 @@ def build_step_message(step: Step) -> operations_pb2.Step:
     )
 
 
-def build_concern_message(concern: Concern, cluster: str) -> concerns_pb2.Concern:
+def build_concern_message(concern: Concern) -> concerns_pb2.Concern:
     """Convert a concern, which is a detected problem with its cause and fix, to its API message."""
     return concerns_pb2.Concern(
+        code=concern.code,
         nodes=concern.nodes,
         subject=concern.subject,
         reason=concern.reason,
@@ -98,7 +99,7 @@ def build_concern_message(concern: Concern, cluster: str) -> concerns_pb2.Concer
         cure=concern.cure,
         since=to_timestamp(concern.since),
         severity=concerns_pb2.CONCERN_SEVERITY_WARNING if concern.warning else concerns_pb2.CONCERN_SEVERITY_ERROR,
-        cluster=format_resource_name(CLUSTERS, cluster),
+        cluster=format_resource_name(CLUSTERS, concern.cluster),
     )
 
 
@@ -110,6 +111,7 @@ def build_explanation_message(explanation: Explanation) -> explanations_pb2.Expl
         cure=explanation.cure,
         remark=explanation.remark,
         well=explanation.well,
+        code=explanation.code,
     )
 
 

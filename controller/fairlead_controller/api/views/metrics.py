@@ -31,7 +31,7 @@ from fairlead_controller.model.backups.snapshot import BackupStep, CopyLocation
 from fairlead_controller.model.backups.volumes import VolumeBackup
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_controller.plan.memo import with_pauses
-from fairlead_controller.plan.status.volume_concerns import VolumeStatus
+from fairlead_controller.plan.status.volume_health import VolumeStatus
 from fairlead_wire.display.backups import is_restoring
 from fairlead_wire.display.component_counts import split_counts
 from fairlead_wire.display.fleet_summary import FleetSummary, get_cluster_state, get_node_health

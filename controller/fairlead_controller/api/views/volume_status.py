@@ -7,11 +7,11 @@ from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.controllers import ControllerRole
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
-from fairlead_controller.plan.status.volume_concerns import VolumeStatus, assess_volumes
+from fairlead_controller.plan.status.volume_health import VolumeStatus, assess_volumes
 
 
 async def load_volume_status(deps: ApiDependencies, cluster: Cluster) -> VolumeStatus:
-    """Return the health of each volume, and the warnings."""
+    """Return the health of each volume."""
     since = max((leader.since for leader in deps.get_availability().list_with_role(ControllerRole.LEADER)), default=0.0)
     enabled_at = 0.0
     if get_volume_schedule(cluster) and (

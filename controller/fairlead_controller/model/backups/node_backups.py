@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from fairlead_controller.model.node import Node
 from fairlead_wire.protocol.copies import CopyName
+from fairlead_wire.protocol.usage import Usage
 
 RETAINED_OLDER_COPIES = 2
 _MAX_NUMBER = 10**17
@@ -18,6 +20,17 @@ class NodeBackup:
     node: str
     newest: CopyName | None
     failure: str = ""
+
+
+@dataclass(frozen=True)
+class MissingControllerImage:
+    """A holder that has not pulled the controller's image. `is_served` is whether the fleet's registry has it."""
+
+    node: Node
+    reference: str
+    is_served: bool
+    since: float
+    usage: Usage | None
 
 
 @dataclass(frozen=True)

@@ -12,11 +12,13 @@ from fairlead_controller.model.operation import Operation, OperationState, Step
 from fairlead_controller.plan.desired.connectivity_checks import PODS
 from fairlead_controller.plan.memo import with_pauses
 from fairlead_controller.plan.rollout import moves, schedule
+from fairlead_controller.plan.rollout.prefetch import describe_prefetch_failures
 from fairlead_controller.plan.status import pod_startup
 from fairlead_controller.plan.status.causes import Place
-from fairlead_controller.plan.status.concerns import FILES, LOGS_REMEDY, NODE, OBJECTS
-from fairlead_controller.plan.status.cordons import CORDON, list_cordon_warnings
+from fairlead_controller.plan.status.checks import CHANGE_FAILED, DOWNGRADE_BLOCKED, IMAGE_PULL_FAILED
+from fairlead_controller.plan.status.component_concerns import FILES, LOGS_REMEDY, OBJECTS
 from fairlead_controller.plan.status.helm_concerns import SUBJECT_PREFIX
+from fairlead_controller.plan.status.node_concerns import NODE
 from fairlead_controller.plan.status.node_steps import SETTLED_STATES, WAITING
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.display.state_phrases import phrase_state
@@ -76,9 +78,11 @@ def find_blocking_concerns(
     is_changing = latest_operation is not None and latest_operation.state is OperationState.RUNNING
     progressing, blocked_steps = _partition_steps(steps if is_changing else (), concerns)
     planned_moves = schedule.add_wait_reasons(state, moves.plan_moves(state))
+    concerns_by_place = _index_by_place((*concerns, *progressing))
+    rollout_blocker = _find_rollout_blocker(state, latest_operation, concerns)
     blocked_moves = [
         (blocker, (move.node, move.component))
-        for move, blocker in _list_blocked_moves(planned_moves, _index_by_place((*concerns, *progressing)))
+        for move, blocker in _list_blocked_moves(planned_moves, concerns_by_place, rollout_blocker)
     ]
     blocked = [(blocker, place) for blocker, place in (*blocked_moves, *blocked_steps) if scope.covers(*place)]
     waiting = _group_by_blocker(blocked)
@@ -89,11 +93,19 @@ def find_blocking_concerns(
     in_scope = select_in_scope(concerns)
     if not in_scope and not waiting:  # nothing is wrong, so the first unfinished step is the answer
         in_scope = select_in_scope(progressing)[:1]
-    if not is_changing:
-        in_scope += select_in_scope(list_cordon_warnings(state))
     return tuple(
         BlockingConcern(concern, tuple(waiting.get(concern, ()))) for concern in dict.fromkeys((*in_scope, *waiting))
     )
+
+
+def _find_rollout_blocker(
+    state: ClusterState, latest_operation: Operation | None, concerns: Sequence[Concern]
+) -> Concern | None:
+    """Return the concern that stops the whole rollout, so that the waiting moves do not report it again."""
+    codes = [DOWNGRADE_BLOCKED, IMAGE_PULL_FAILED]
+    if latest_operation and any(failure in latest_operation.error for failure in describe_prefetch_failures(state)):
+        codes.append(CHANGE_FAILED)
+    return next((concern for concern in concerns if concern.code in codes), None)
 
 
 def _partition_steps(
@@ -132,7 +144,7 @@ def _is_in_scope(concern: Concern, state: ClusterState, scope: ExplainScope) -> 
 
     An unreachable node affects every component that it runs.
     """
-    if concern.subject in (*pod_startup.SUBJECTS, CORDON):
+    if concern.subject in pod_startup.SUBJECTS:
         return scope.component in ("", PODS) and (not concern.nodes or scope.node in ("", *concern.nodes))
     if not concern.nodes:
         return not scope.node and scope.component in ("", concern.subject)
@@ -156,7 +168,7 @@ def _index_by_place(concerns: Sequence[Concern]) -> Mapping[Place, Concern]:
 
 
 def _list_blocked_moves(
-    moves: Sequence[Move], concerns_by_place: Mapping[Place, Concern]
+    moves: Sequence[Move], concerns_by_place: Mapping[Place, Concern], rollout_blocker: Concern | None
 ) -> Iterator[tuple[Move, Concern]]:
     """Yield each waiting planned change with the cluster problem that ultimately blocks it."""
     outstanding = {(move.node, move.component): move for move in reversed(moves)}
@@ -165,7 +177,8 @@ def _list_blocked_moves(
         if move.waits_for:
             last = _find_end_of_wait_chain(move, outstanding, concerns_by_place)
             subject = f"{last.component} on {last.node}" if last.component else last.node
-            fallback = Concern((last.node,), last.component, f"{subject} is {last.waits_for.rstrip('.')}.")
+            reason = f"{subject} is {last.waits_for.rstrip('.')}."
+            fallback = rollout_blocker or Concern((last.node,), last.component, reason)
             blocker_key = last.waits_on if any(last.waits_on) else last.waits_for
             yield move, blockers.setdefault(blocker_key, concerns_by_place.get(last.waits_on, fallback))
 

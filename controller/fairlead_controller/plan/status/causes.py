@@ -16,19 +16,19 @@ REVISION_REAPPLIED = "revision-reapplied"
 _HEALTHY_KINDS = frozenset(("task-healthy", "task-completed"))
 _UNHEALTHY_KINDS = frozenset(("task-unhealthy", "task-failed"))
 CONTAINER_DIED = "container-died"
+_DOCKER_AWAY = "docker-away"
 
 
 @dataclass(frozen=True)
 class _IncidentType:
     """The messages for one kind of incident that Fairlead did not cause, such as a Docker outage.
 
-    `resolved_message` is used after an event of kind `end_kind` or, without one, once the component is healthy.
+    `resolved_message` is used once the incident is over.
     """
 
     message: str
     remedy: str = ""
     resolved_message: str = ""
-    end_kind: str = ""
 
 
 _INCIDENTS = {
@@ -37,11 +37,10 @@ _INCIDENTS = {
         resolved_message="Fairlead recreated the {component} container after something else removed it",
     ),
     "container-hung": _IncidentType("Fairlead restarted the {component} container after failed liveness probes"),
-    "docker-away": _IncidentType(
+    _DOCKER_AWAY: _IncidentType(
         "Docker on {node} is not responding",
         "Run `systemctl status docker` on {node}.",
         "Docker on {node} temporarily stopped responding",
-        "docker-back",
     ),
     "journal-failed": _IncidentType(
         "the agent on {node} cannot save its state to disk", "Free up disk space on {node}."
@@ -106,20 +105,26 @@ class CauseChain:
 
 
 def find_causes(
-    history: EventHistory, place: Place, since: float, is_exit_described: bool = False, is_healthy: bool = False
+    history: EventHistory,
+    place: Place,
+    since: float,
+    is_exit_described: bool = False,
+    is_healthy: bool = False,
+    is_docker_down: bool = False,
 ) -> CauseChain:
     """Return the chain of causes for a component's state, or an empty chain if the event log has none.
 
     `since` is when the state began, or 0 to use the component's last move. `is_exit_described` is set if the state's
     own message describes the container's exit, which is then not repeated. Events from before the component was last
-    healthy are not considered.
+    healthy are not considered. `is_docker_down` is the agent's current report. The event log cannot show that, because
+    no event ends an outage that began with a shutdown.
     """
     recent = _list_events_since_healthy(history.events.get(place, ()), is_healthy)
     if not since:
         since = next((event.at for event in recent if event.kind == MOVE_BEGUN), 0.0)
-    relevant = [event for event in recent if _can_be_cause(event, recent, since)]
+    relevant = [event for event in recent if _can_be_cause(event, since, is_docker_down)]
     if incident := next((event for event in relevant if event.kind in _INCIDENTS), None):
-        return _explain_incident(incident, _is_ongoing(incident, recent), is_healthy)
+        return _explain_incident(incident, is_docker_down, is_healthy)
     if not is_healthy:
         relevant = [event for event in relevant if not _was_confirmed_before(history, event, since)]
     facts = tuple(_describe_last_move(history, relevant, place))
@@ -138,11 +143,10 @@ def _list_events_since_healthy(events: Sequence[Event], is_healthy: bool) -> tup
     return tuple(takewhile(lambda event: event.kind not in _HEALTHY_KINDS, remaining))
 
 
-def _can_be_cause(event: Event, recent: Sequence[Event], since: float) -> bool:
+def _can_be_cause(event: Event, since: float, is_docker_down: bool) -> bool:
     """Return whether an event can explain a state that began at `since`. A node-wide event must be close or ongoing."""
-    if event.component:
-        return True
-    return abs(since - event.at) <= CAUSE_WINDOW_SECONDS or _is_ongoing(event, recent)
+    is_ongoing = event.kind == _DOCKER_AWAY and is_docker_down
+    return bool(event.component) or abs(since - event.at) <= CAUSE_WINDOW_SECONDS or is_ongoing
 
 
 def _was_confirmed_before(history: EventHistory, event: Event, since: float) -> bool:
@@ -153,17 +157,12 @@ def _was_confirmed_before(history: EventHistory, event: Event, since: float) -> 
     return event.at <= change.operation.ended_at < since
 
 
-def _is_ongoing(event: Event, recent: Sequence[Event]) -> bool:
-    """Return whether an event started an incident whose end event has not occurred yet."""
-    end_kind = _INCIDENTS[event.kind].end_kind if event.kind in _INCIDENTS else ""
-    return end_kind != "" and not any(other.kind == end_kind and other.id > event.id for other in recent)
-
-
-def _explain_incident(event: Event, is_ongoing: bool, is_healthy: bool) -> CauseChain:
+def _explain_incident(event: Event, is_docker_down: bool, is_healthy: bool) -> CauseChain:
     """Return the cause chain for an incident that Fairlead did not cause, such as a Docker outage."""
     incident_type = _INCIDENTS[event.kind]
     names = {"node": event.node, "component": event.component}
-    is_over = not is_ongoing if incident_type.end_kind else is_healthy and incident_type.resolved_message != ""
+    is_ongoing = event.kind == _DOCKER_AWAY and is_docker_down
+    is_over = not is_ongoing if event.kind == _DOCKER_AWAY else is_healthy and incident_type.resolved_message != ""
     fact = _build_fact(event, (incident_type.resolved_message if is_over else incident_type.message).format(**names))
     return CauseChain((replace(fact, lasts=is_ongoing),), "" if is_over else incident_type.remedy.format(**names))
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.catalog import APISERVER
@@ -12,6 +11,7 @@ from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.observations import get_active_condition
 from fairlead_controller.plan.rollout.custom_cni import awaits_cni, find_nodes_without_cni, list_reachable_members
 from fairlead_controller.plan.status.cordons import is_component_healthy
+from fairlead_controller.plan.status.facts import HealthFacts, MemberFacts
 from fairlead_wire.protocol import conditions
 from fairlead_wire.protocol.cni import CNI_CONFIG_DIRECTORY
 
@@ -19,8 +19,9 @@ CNI = "cni"
 CNI_REMEDY = "Check the pods of your CNI with `kubectl get pods --all-namespaces --output wide`."
 
 
-def list_cni_concerns(state: ClusterState) -> Iterator[Concern]:
-    """Yield the concerns about nodes that have no CNI, or on which it fails to connect a pod."""
+def check_cni_present(facts: HealthFacts) -> Iterator[Concern]:
+    """Report the nodes on which pods cannot start, because no CNI plugin is configured."""
+    state = facts.state
     names = tuple(sorted(state.fleet.get_node(id).name for id in find_nodes_without_cni(state)))
     if awaits_cni(state):
         yield Concern(
@@ -33,12 +34,12 @@ def list_cni_concerns(state: ClusterState) -> Iterator[Concern]:
     elif names:
         reason = f"Pods cannot start on {join_names(names)} until the CNI plugin is configured."
         yield Concern(names, CNI, reason, f"{CNI_CONFIG_DIRECTORY} has no usable configuration.", CNI_REMEDY)
-    yield from _list_sandbox_concerns(state)
 
 
-def check_cni_config(node: str, observed: NodeObservations) -> Iterator[Concern]:
-    """Yield a concern if the CNI configuration that takes precedence on a node cannot work."""
-    if observation := get_active_condition(observed, conditions.FOREIGN_CNI):
+def check_cni_config(facts: MemberFacts) -> Iterator[Concern]:
+    """Report a node on which the CNI configuration that takes precedence cannot work."""
+    node = facts.name
+    if observation := get_active_condition(facts.observed, conditions.FOREIGN_CNI):
         path, _, problem = observation.message.partition(": ")
         yield Concern(
             (node,),
@@ -51,7 +52,9 @@ def check_cni_config(node: str, observed: NodeObservations) -> Iterator[Concern]
         )
 
 
-def _list_sandbox_concerns(state: ClusterState) -> Iterator[Concern]:
+def check_sandboxes(facts: HealthFacts) -> Iterator[Concern]:
+    """Report a node on which the CNI plugin fails to connect new pods."""
+    state = facts.state
     claims = (claim for claim in state.fleet.list_claims(state.cluster.name) if claim.role is NodeRole.CONTROL_PLANE)
     for observed in (state.get_observations(item.node_id) for item in claims if item.node_id in state.fleet.reachable):
         report = get_active_condition(observed, conditions.FAILED_SANDBOXES)

@@ -29,9 +29,11 @@ from fairlead_controller.plan.desired.connectivity_checks import (
     get_target_node,
 )
 from fairlead_controller.plan.formatting import MAX_NAMES, join_names
+from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_controller.plan.status.cni import CNI_REMEDY
 from fairlead_controller.plan.status.connectivity_results import FailedCheck, find_failed_checks
+from fairlead_controller.plan.status.facts import HealthFacts
 from fairlead_wire.protocol.overlays import Overlay
 
 REQUIRED_COMPONENTS = (
@@ -112,6 +114,36 @@ NodeFailure = tuple[str, FailedCheck]
 """The name of the node that runs a check, and the failed check."""
 
 
+def check_etcd_writes(facts: HealthFacts) -> list[Concern]:
+    """Report that etcd rejects all writes, because its database is full."""
+    return _select_concerns(facts, catalog.ETCD)
+
+
+def check_dns_configuration(facts: HealthFacts) -> list[Concern]:
+    """Report that CoreDNS has rejected its latest configuration."""
+    return _select_concerns(facts, catalog.COREDNS)
+
+
+def check_pod_connectivity(facts: HealthFacts) -> list[Concern]:
+    """Report the nodes whose pods cannot reach DNS, the API server, other pods or the outside."""
+    return _select_concerns(facts, PODS)
+
+
+def check_external_dns(facts: HealthFacts) -> list[Concern]:
+    """Report the nodes whose pods cannot resolve external DNS names."""
+    return _select_concerns(facts, DNS)
+
+
+def check_kubelet_access(facts: HealthFacts) -> list[Concern]:
+    """Report the kubelets that the API server cannot reach."""
+    return _select_concerns(facts, catalog.KUBELET)
+
+
+def _select_concerns(facts: HealthFacts, subject: str) -> list[Concern]:
+    return [concern for concern in list_connectivity_concerns(facts.state) if concern.subject == subject]
+
+
+@cache_per_instance
 def list_connectivity_concerns(state: ClusterState) -> tuple[Concern, ...]:
     """Return the connectivity faults that keep pods from working although all components run.
 

@@ -8,8 +8,9 @@ from dataclasses import replace
 
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.controllers import ControllerRecord, ControllerRole, HighAvailabilityStatus
+from fairlead_controller.model.controllers import ControllerRecord, ControllerRole
 from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.status.facts import FleetFacts
 
 _SHARE_STEP = "Mount one directory on all controllers and pass it to `serve --shared-dir`"
 
@@ -78,20 +79,21 @@ def describe_leader_change(records: Sequence[ControllerRecord], leader: Controll
     return f"Controller {leader.name} became the leader. The previous leader, {previous.name}, {cause}."
 
 
-def list_availability_concerns(status: HighAvailabilityStatus) -> Iterator[Concern]:
-    """Yield the warnings about the controllers and their database."""
-    if status.network_filesystem:
+def check_filesystem(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if the SQLite database is on a network file system."""
+    if filesystem := facts.availability.network_filesystem:
         yield Concern(
             (),
             NETWORK_FILESYSTEM,
-            f"The controller's database is on a network file system ({status.network_filesystem}).",
+            f"The controller's database is on a network file system ({filesystem}).",
             cause="SQLite requires reliable locks and shared memory, so the database can become corrupted.",
             cure="Stop the controller, and move its data directory to a local disk.",
-            warning=True,
         )
-    if not status.uses_postgres:
-        return
-    if status.is_server_unverified:
+
+
+def check_server_verification(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if the controller does not verify PostgreSQL's TLS certificate."""
+    if facts.availability.is_server_unverified:
         yield Concern(
             (),
             UNVERIFIED_SERVER,
@@ -99,18 +101,24 @@ def list_availability_concerns(status: HighAvailabilityStatus) -> Iterator[Conce
             cause="An attacker on the network can impersonate the server, and read or change the fleet's data.",
             cure="Add `sslmode=verify-full` and `sslrootcert` to each controller's database URL, and restart the "
             "controllers.",
-            warning=True,
         )
-    for since, until in status.lost_writes:
+
+
+def check_lost_writes(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if PostgreSQL has lost changes that a controller had committed."""
+    for since, until in facts.availability.lost_writes:
         yield Concern(
             (),
             LOST_WRITES,
             f"PostgreSQL has lost the changes from {since} to {until}.",
             cause="The audit log is missing entries that a controller has seen. Revoked access may have returned.",
             cure="Check `fairlead user ls`, `fairlead token ls` and `fairlead plan`, and repeat the lost changes.",
-            warning=True,
         )
-    if status.is_synchronous is False:
+
+
+def check_replication(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if PostgreSQL has no synchronous replica."""
+    if facts.availability.is_synchronous is False:
         yield Concern(
             (),
             REPLICATION,
@@ -118,32 +126,37 @@ def list_availability_concerns(status: HighAvailabilityStatus) -> Iterator[Conce
             cause="If its server fails, the latest changes can be lost.",
             cure="Add a replica, list it in synchronous_standby_names, and set synchronous_commit to on. If your "
             "provider replicates the disk, add `options=-cfairlead.synchronous_storage%3Don` to the database URL.",
-            warning=True,
         )
-    if not status.list_with_role(ControllerRole.STANDBY):
+
+
+def check_standby(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if a fleet on PostgreSQL has no standby controller."""
+    if facts.availability.uses_postgres and not facts.availability.list_with_role(ControllerRole.STANDBY):
         yield Concern(
             (),
             NO_STANDBY,
             "No standby controller is running.",
             cause="If the leader fails, no controller takes over.",
             cure="Run `fairlead-controller serve` with the same database and encryption key on another server.",
-            warning=True,
         )
-    for controller in status.list_with_role(ControllerRole.MISSING):
+
+
+def check_missing_controllers(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn about a controller that has stopped reporting to PostgreSQL."""
+    status = facts.availability
+    for controller in status.list_with_role(ControllerRole.MISSING) if status.uses_postgres else ():
         yield Concern(
             (),
             MISSING,
             f"Controller {controller.name} has stopped reporting to the database.",
             cure="Check its server and its log. If you removed it, this warning expires after 24 hours.",
             since=controller.since,
-            warning=True,
         )
-    yield from _list_version_concerns(status.list_running())
-    yield from _list_name_concerns(status.list_running())
 
 
-def _list_version_concerns(running: Sequence[ControllerRecord]) -> Iterator[Concern]:
-    """Yield a warning if the running controllers have different versions. The first controller is the leader."""
+def check_versions(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if the running controllers have different versions."""
+    running = facts.availability.list_running()  # the leader is first
     if len({(controller.version, controller.schema) for controller in running}) < 2:
         return
     versions = ", ".join(f"{item.name} has {item.version} (schema {item.schema})" for item in running)
@@ -154,11 +167,12 @@ def _list_version_concerns(running: Sequence[ControllerRecord]) -> Iterator[Conc
         f"The controllers run different versions: {versions}.",
         cause=f"The database schema is too new for {join_names(outdated)} to take over." if outdated else "",
         cure="Upgrade all controllers to the same version, standbys first.",
-        warning=True,
     )
 
 
-def _list_name_concerns(running: Sequence[ControllerRecord]) -> Iterator[Concern]:
+def check_names(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if several running controllers have the same name."""
+    running = facts.availability.list_running()
     for name, count in Counter(controller.name for controller in running).items():
         if count > 1:
             yield Concern(
@@ -167,8 +181,15 @@ def _list_name_concerns(running: Sequence[ControllerRecord]) -> Iterator[Concern
                 f"{count} running controllers have the name {name}.",
                 cause="If one of them fails, it is not reported as missing.",
                 cure="Restart each of them with a different --name.",
-                warning=True,
             )
+
+
+def check_shared_storage(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn if a failover would lose access to the registry's images or to snapshot copies."""
+    ids = {controller.name: controller.shared_dir_id for controller in facts.availability.list_running()}
+    if warning := describe_unshared_storage(ids, facts.s3_settings):
+        reason, remedy = warning
+        yield Concern((), SHARED_STORAGE, reason, cure=remedy)
 
 
 def describe_unshared_storage(ids_by_controller: Mapping[str, str], s3: S3Settings | None) -> tuple[str, str] | None:

@@ -9,6 +9,7 @@ from fairlead_controller.model.cluster_state import ClusterState, NodeObservatio
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan.catalog import APISERVER
+from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.protocol.conditions import CORDONED_NODES, split_items
 
@@ -55,8 +56,9 @@ def find_cordoned(state: ClusterState) -> frozenset[str]:
     return _parse_names(find_cluster_condition(state, CORDONED_NODES))
 
 
-def list_cordon_warnings(state: ClusterState) -> Iterator[Concern]:
-    """Yield a warning for each cordoned node, so that a forgotten uncordon is noticed. The cluster stays ready."""
+def check_cordons(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about each cordoned node, so that a forgotten uncordon is noticed."""
+    state = facts.state
     cordoned = find_cordoned(state)
     if not cordoned:
         return
@@ -65,7 +67,7 @@ def list_cordon_warnings(state: ClusterState) -> Iterator[Concern]:
         if node.name in cordoned and not node.leaves:
             reason = f"{_ROLE_NAMES[claim.role]} {node.name} is cordoned, so no new pods are scheduled on it."
             fix = f"Run `fairlead node uncordon {node.name}` when its maintenance is finished."
-            yield Concern((node.name,), CORDON, reason, cure=fix, warning=True)
+            yield Concern((node.name,), CORDON, reason, cure=fix)
 
 
 def is_component_healthy(observed: NodeObservations, component: str) -> bool:

@@ -1,6 +1,6 @@
 """Builds the explanations of `fairlead why`: a state, its causes, who requested the change, and the next step.
 
-This module combines the results of `concerns` and `blockers` with the event log.
+This module combines the results of `checks` and `blockers` with the event log.
 """
 
 from __future__ import annotations
@@ -27,9 +27,11 @@ from fairlead_controller.plan.status.causes import (
     find_causes,
     find_last_transition_time,
 )
-from fairlead_controller.plan.status.concerns import CHANGE, NODE, PLACEMENT
+from fairlead_controller.plan.status.change_concerns import CHANGE
+from fairlead_controller.plan.status.checks import DOCKER_UNREACHABLE
 from fairlead_controller.plan.status.connectivity_diagnosis import select_nodes_passing_checks
 from fairlead_controller.plan.status.helm_concerns import SUBJECT_PREFIX, describe_helm_release
+from fairlead_controller.plan.status.node_concerns import NODE, PLACEMENT
 from fairlead_wire.protocol.assignment import Assignment
 
 HEALTHY_REMARK = "No problems found."
@@ -79,9 +81,8 @@ def _explain_concern(
     if blocker.waiting and (is_out_of_scope or not is_requester_named):
         facts = (_describe_blocked_work(state, blocker.waiting, history, is_requester_named), *facts)
     remark = "" if cause_chain.facts or blocker.waiting else _rule_out_spec_change(concern, history)
-    return Explanation(
-        name, facts, cause_chain.remedy or concern.cure, remark or _suggest_forgetting_node(state, blocker)
-    )
+    remark = remark or _suggest_forgetting_node(state, blocker)
+    return Explanation(name, facts, cause_chain.remedy or concern.cure, remark, code=concern.code)
 
 
 def _get_first_node(concern: Concern) -> str:
@@ -93,9 +94,9 @@ def _find_concern_causes(concern: Concern, history: EventHistory) -> CauseChain:
     """Trace a cluster problem to its component's logged events, or else to the latest change if that caused it."""
     cause_chain = CauseChain()
     if concern.subject in REPLACEMENT_ORDER:
-        cause_chain = find_causes(
-            history, (_get_first_node(concern), concern.subject), concern.since, concern.describes_exit
-        )
+        place = (_get_first_node(concern), concern.subject)
+        is_docker_down = concern.code == DOCKER_UNREACHABLE
+        cause_chain = find_causes(history, place, concern.since, concern.describes_exit, is_docker_down=is_docker_down)
     if not cause_chain.facts and history.newest is not None and _is_caused_by_change(concern, history.newest.operation):
         return CauseChain((history.newest.fact,))
     return cause_chain

@@ -10,6 +10,7 @@ from fairlead_controller.model.explanation import Fact
 from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus
 from fairlead_controller.plan.rollout.custom_cni import awaits_cni
+from fairlead_controller.plan.status.facts import HealthFacts
 from fairlead_controller.plan.status.helm_releases import awaits_user, compute_helm_release_statuses
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.display.state_phrases import phrase_state
@@ -33,13 +34,15 @@ _REMOVAL_REMEDY = (
 )
 
 
-def list_helm_release_concerns(state: ClusterState, is_changing: bool) -> Iterator[Concern]:
-    """Yield a concern for each release that has failed, waits for a user, or is unfinished outside an operation.
+def check_helm_releases(facts: HealthFacts) -> Iterator[Concern]:
+    """Report a Helm release that has failed, waits for a user, or is unfinished outside an operation.
 
     A pending release without a running Helm could not be checked, and the reason for that has its own concern.
     So does a failed release that the later ones wait for.
     """
-    releases, is_wait_explained = read_helm_releases(state.cluster), is_changing or awaits_cni(state)
+    state = facts.state
+    releases = read_helm_releases(state.cluster)
+    is_wait_explained = facts.is_changing or awaits_cni(state)
     for key, status in compute_helm_release_statuses(state).items():
         is_known = status.state is not TaskState.PENDING or status.reason is ObservationReason.RELEASE_RUNNING
         is_unfinished = is_known and not status.is_settled

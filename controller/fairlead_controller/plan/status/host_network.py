@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.cluster_state import NodeObservations
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan.observations import get_active_condition
+from fairlead_controller.plan.status.facts import MemberFacts
 from fairlead_wire.protocol import conditions
 
 
-def check_host_network(node: str, observed: NodeObservations) -> Iterator[Concern]:
-    """Yield a concern if repairs of a node's pod network fail, or if its ingress host ports do not work."""
-    if observation := get_active_condition(observed, conditions.POD_NETWORK_REPAIR):
+def check_repairs(facts: MemberFacts) -> Iterator[Concern]:
+    """Report a node whose agent cannot repair the pod network's firewall rules, routes or sysctls."""
+    node = facts.name
+    if observation := get_active_condition(facts.observed, conditions.POD_NETWORK_REPAIR):
         yield Concern(
             (node,),
             conditions.POD_NETWORK_REPAIR,
@@ -22,7 +23,12 @@ def check_host_network(node: str, observed: NodeObservations) -> Iterator[Concer
             "again within 10 minutes, or after `docker restart fairlead-agent`.",
             observation.observed_ms / 1000,
         )
-    if observation := get_active_condition(observed, conditions.INGRESS_HOST_PORTS):
+
+
+def check_ingress_ports(facts: MemberFacts) -> Iterator[Concern]:
+    """Report a node on which a firewall rule blocks or redirects a host port of the ingress."""
+    node = facts.name
+    if observation := get_active_condition(facts.observed, conditions.INGRESS_HOST_PORTS):
         ports = " or ".join(sorted(conditions.split_items(observation.message), key=len))
         yield Concern(
             (node,),
@@ -30,5 +36,20 @@ def check_host_network(node: str, observed: NodeObservations) -> Iterator[Concer
             f"Ingresses do not respond on port {ports} of {node}.",
             "The ingress controller is running, but a firewall rule on the node blocks or redirects its host port.",
             "Run `nft list ruleset` and `iptables-save` on the server, and remove that rule.",
+            observation.observed_ms / 1000,
+        )
+
+
+def check_pod_firewall(facts: MemberFacts) -> Iterator[Concern]:
+    """Report a node whose agent cannot write the pod firewall of `profile: cis`."""
+    node = facts.name
+    if observation := get_active_condition(facts.observed, conditions.POD_FIREWALL):
+        yield Concern(
+            (node,),
+            conditions.POD_FIREWALL,
+            f"Pods on {node} may be able to connect to etcd, the kubelets and the controller.",
+            f"The agent cannot update the pod firewall: {observation.message.rstrip('.')}.",
+            f"Check that the kernel of {node} supports nftables with the `inet` family. The agent retries "
+            "automatically.",
             observation.observed_ms / 1000,
         )

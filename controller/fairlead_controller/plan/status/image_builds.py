@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from fairlead_controller.model.addons import get_enabled_addons
-from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState, ImagePins
+from fairlead_controller.model.backups.node_backups import MissingControllerImage
+from fairlead_controller.model.cluster_state import ClusterState, ImagePins
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.node import Node
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.registry import list_addon_image_names, list_chart_image_names
 from fairlead_controller.plan.desired.image_pins import (
@@ -18,9 +18,10 @@ from fairlead_controller.plan.desired.image_pins import (
     resolve_node_image,
 )
 from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.references import to_familiar_name
-from fairlead_wire.protocol.usage import DOCKER, MAX_SPARE_IMAGE_DISK_USAGE, Usage
+from fairlead_wire.protocol.usage import DOCKER, MAX_SPARE_IMAGE_DISK_USAGE
 
 # The subjects of the warnings.
 TAKEOVER_IMAGE = "takeover-image"
@@ -34,72 +35,92 @@ ImageUse = tuple[str, str]
 """The catalog name of an image, and the platform of a node that needs it."""
 
 
-def list_image_warnings(state: ClusterState, lookup: ImageLookup) -> Iterator[Concern]:
-    """Yield a warning about builds that the next apply would roll out, and one about builds that the fleet has lost."""
-    cluster = state.cluster
-    if cluster.phase is ClusterPhase.DELETING or not catalog.is_supported(cluster.spec.spec.kubernetes):
-        return
-    release = catalog.get_cluster_release(cluster)
-    pins = cluster.image_pins
-    next_pins = choose_pins(release, cluster, lookup)
-    unserved = _find_unserved_pins(release, pins, lookup)
-    if next_pins == pins and not unserved:  # the usual case, which needs no look at the nodes
-        return
-    uses = {use for use in _iter_image_uses(state) if use[0] in release.images}
-    current = _resolve_images(release, pins, uses)
-    upcoming = _resolve_images(release, next_pins, uses)
-    changed = {use for use in uses if upcoming[use] != current[use] and has_build_tag(upcoming[use])}
+def check_new_builds(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about image builds in the fleet's registry that the next apply would roll out."""
+    changed, _ = _compare_builds(facts)
     if changed:
-        reason = f"The fleet has image builds that cluster {cluster.name} has not applied: {_join_images(changed)}."
-        yield Concern((), NEW_IMAGES, reason, cure=_APPLY_REMEDY, warning=True)
-    if missing := {use for use in (uses & unserved) - changed if has_build_tag(current[use])}:
+        name = facts.cluster.name
+        reason = f"The fleet has image builds that cluster {name} has not applied: {_join_images(changed)}."
+        yield Concern((), NEW_IMAGES, reason, cure=_APPLY_REMEDY)
+
+
+def check_missing_builds(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about image builds that a cluster uses and that the fleet's registry does not have."""
+    _, missing = _compare_builds(facts)
+    if missing:
+        cluster = facts.cluster
         platforms = join_names(sorted({platform for _, platform in missing}))
+        version = cluster.spec.spec.kubernetes
         yield Concern(
             (),
             MISSING_IMAGES,
             f"The fleet's registry is missing image builds that cluster {cluster.name} uses: {_join_images(missing)}.",
             "Running nodes are not affected, but new nodes cannot pull these images.",
-            f"Run `fairlead bundle import FILE` with the bundle of Kubernetes {release.version} for {platforms}.",
-            warning=True,
+            f"Run `fairlead bundle import FILE` with the bundle of Kubernetes {version} for {platforms}.",
         )
 
 
-def list_lost_image_warnings(lost_tags: Collection[str], is_refilling: bool) -> Iterator[Concern]:
-    """Yield a warning while the registry is being refilled, and afterward about the images that are still lost."""
-    if is_refilling:
+def _compare_builds(facts: ClusterFacts) -> tuple[set[ImageUse], set[ImageUse]]:
+    """Return the images that have a new build in the fleet's registry, and the others whose build is missing there."""
+    state = facts.state
+    cluster = facts.cluster
+    lookup = facts.lookup_image
+    if lookup is None or not catalog.is_supported(cluster.spec.spec.kubernetes):
+        return set(), set()
+    release = catalog.get_cluster_release(cluster)
+    pins = cluster.image_pins
+    next_pins = choose_pins(release, cluster, lookup)
+    unserved = _find_unserved_pins(release, pins, lookup)
+    if next_pins == pins and not unserved:  # the usual case, which needs no look at the nodes
+        return set(), set()
+    uses = {use for use in _iter_image_uses(state) if use[0] in release.images}
+    current = _resolve_images(release, pins, uses)
+    upcoming = _resolve_images(release, next_pins, uses)
+    changed = {use for use in uses if upcoming[use] != current[use] and has_build_tag(upcoming[use])}
+    return changed, {use for use in (uses & unserved) - changed if has_build_tag(current[use])}
+
+
+def check_lost_images(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn while the fleet's registry is being refilled from the nodes, and about the images that remain lost."""
+    if facts.is_refilling:
         reason = "The controller is copying lost images from the nodes to the fleet's registry."
-        yield Concern((), LOST_IMAGES, reason, cure="Run `fairlead images ls` to see the progress.", warning=True)
-    elif lost_tags:
+        yield Concern((), LOST_IMAGES, reason, cure="Run `fairlead images ls` to see the progress.")
+    elif facts.lost_images:
         yield Concern(
             (),
             LOST_IMAGES,
-            f"The fleet's registry has lost {join_names(sorted(map(to_familiar_name, lost_tags)))}.",
+            f"The fleet's registry has lost {join_names(sorted(map(to_familiar_name, facts.lost_images)))}.",
             "No connected node has provided a copy. `fairlead images ls` lists all lost images, and the controller's "
             "log lists failed transfers.",
             "Run `fairlead bundle import FILE` or `fairlead images push IMAGE`. If you no longer need an image, run "
             "`fairlead images rm IMAGE`.",
-            warning=True,
         )
 
 
-def build_takeover_image_warning(
-    node: Node, reference: str, is_served: bool, since: float, usage: Usage | None
-) -> Concern:
-    """Return the warning about a node that stores the controller's backup, but not the controller's image."""
-    reason = f"{node.name} cannot take over from the controller, because {to_familiar_name(reference)} is missing."
+def check_controller_images(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn about a node that stores the controller's backup, but not the controller's image."""
+    return map(_build_controller_image_warning, facts.missing_controller_images)
+
+
+def _build_controller_image_warning(missing: MissingControllerImage) -> Concern:
+    """Return the warning about a missing image, with the reason why the agent has not pulled it."""
+    node = missing.node
+    usage = missing.usage
+    image = to_familiar_name(missing.reference)
+    reason = f"{node.name} cannot take over from the controller, because {image} is missing."
     disks = [disk for disk in (usage.disks if usage else ()) if disk.purpose == DOCKER and disk.total_bytes]
     used_fraction = max((1 - disk.free_bytes / disk.total_bytes for disk in disks), default=0.0)
     limit = f"under {MAX_SPARE_IMAGE_DISK_USAGE:.0%} full"
-    if is_served and used_fraction >= MAX_SPARE_IMAGE_DISK_USAGE:
+    if missing.is_served and used_fraction >= MAX_SPARE_IMAGE_DISK_USAGE:
         cause = f"Docker's disk is {used_fraction:.0%} full. The agent pulls the image only if the disk is {limit}."
         remedy = f"Free up disk space on {node.name} (see `docker system df`)."
-    elif is_served:
+    elif missing.is_served:
         cause = f"The agent pulls the image only if Docker's disk is {limit} and the node policy allows it."
         remedy = f"Run `docker logs fairlead-agent` on {node.name} to see the cause."
     else:
         cause = f"The fleet's registry does not have the image for {node.platform}."
         remedy = "Run `fairlead bundle import FILE` with a bundle of this version."
-    return Concern((node.name,), TAKEOVER_IMAGE, reason, cause, remedy, since, warning=True)
+    return Concern((node.name,), TAKEOVER_IMAGE, reason, cause, remedy, missing.since)
 
 
 def _find_unserved_pins(release: catalog.KubernetesRelease, pins: ImagePins, lookup: ImageLookup) -> set[ImageUse]:

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 
 from fairlead_controller.model.addons import get_acme_settings
-from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan.status.cordons import find_cluster_condition
+from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.acme import CertificateProblem, ProblemReason
 
@@ -51,8 +51,9 @@ _REMEDIES: Mapping[str, str] = {
 }
 
 
-def list_certificate_warnings(state: ClusterState) -> Iterator[Concern]:
-    """Yield a warning for each reported hostname. The cluster stays ready."""
+def check_certificates(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about each Ingress hostname that has a problem with its automatic certificate or its DNS records."""
+    state = facts.state
     if get_acme_settings(state.cluster.spec.spec) is None:
         return
     report = acme.parse_report(find_cluster_condition(state, acme.CONDITION))
@@ -60,7 +61,7 @@ def list_certificate_warnings(state: ClusterState) -> Iterator[Concern]:
     if (omitted := report.total - len(report.problems)) > 0:
         command = f"kubectl -n {acme.NAMESPACE} describe configmap {acme.STATUS_CONFIG_MAP}"
         reason = f"More hostnames have a problem with their certificate or DNS records ({omitted})."
-        yield Concern((), HTTPS, reason, cure=f"Run `{command}` to list them.", warning=True)
+        yield Concern((), HTTPS, reason, cure=f"Run `{command}` to list them.")
 
 
 def _build_warning(problem: CertificateProblem) -> Concern:
@@ -77,7 +78,7 @@ def _build_warning(problem: CertificateProblem) -> Concern:
     remedy = _REMEDIES.get(problem.reason, _LOGS).format(namespace=namespace, name=name, host=problem.host)
     if problem.retry:
         remedy += f" The next attempt is at {_format_time(problem.retry)}."
-    return Concern((), HTTPS, reason, problem.detail, remedy, warning=True)
+    return Concern((), HTTPS, reason, problem.detail, remedy)
 
 
 def _format_time(unix_time: int) -> str:

@@ -1,27 +1,28 @@
-"""Warns about nodes whose component ports are open to the internet. The cluster stays ready."""
+"""Warns about nodes whose component ports are open to the internet."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from fairlead_controller.model.cluster_spec import Cidr, Firewall
-from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.addresses import is_public_address, parse_reported_addresses
 from fairlead_controller.plan.desired.node_firewall import can_enforce_firewall, has_node_firewall
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.observations import get_active_condition
+from fairlead_controller.plan.status.facts import ClusterFacts
+from fairlead_wire.protocol.assignment import Observation
 from fairlead_wire.protocol.conditions import BOOT_FIREWALL, NODE_FIREWALL
 
 
-def list_firewall_warnings(state: ClusterState) -> Iterator[Concern]:
-    """Yield a warning for the nodes that need the node firewall and do not have it, unless the spec disables it."""
-    cluster, fleet = state.cluster, state.fleet
+def check_firewall_present(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about nodes that have no node firewall, although the spec does not disable it."""
+    cluster = facts.cluster
+    nodes = facts.nodes
     network = cluster.spec.spec.network
     if not network.firewall.enabled:
         return
-    nodes = [fleet.get_node(claim.node_id) for claim in fleet.list_claims(cluster.name)]
     if not has_node_firewall(cluster):
         if names := tuple(node.name for node in nodes if _has_public_address(node, network.pod_cidrs)):
             yield Concern(
@@ -30,7 +31,6 @@ def list_firewall_warnings(state: ClusterState) -> Iterator[Concern]:
                 f"The kubelet and other components on {join_names(names)} may be reachable from the internet.",
                 f"Cluster {cluster.name} was last applied with a version of Fairlead that has no node firewall.",
                 "Run `fairlead apply` with the cluster's spec. Its plan shows the firewall.",
-                warning=True,
             )
         return
     outdated = [node for node in nodes if not can_enforce_firewall(node)]
@@ -40,29 +40,27 @@ def list_firewall_warnings(state: ClusterState) -> Iterator[Concern]:
         names = tuple(node.name for node in outdated)
         reason = f"The node firewall on {join_names(names)} is missing or outdated."
         cause = "The agent is too old to maintain the rules."
-        yield Concern(names, NODE_FIREWALL, reason, cause, "Run `fairlead agents upgrade`.", warning=True)
-    for node in nodes:
-        observation = get_active_condition(state.get_observations(node.id), NODE_FIREWALL)
-        if observation and node.id in fleet.reachable:
-            yield Concern(
-                (node.name,),
-                NODE_FIREWALL,
-                f"The node firewall on {node.name} is missing or outdated.",
-                f"The agent cannot update the rules: {observation.message.rstrip('.')}.",
-                f"Check that the kernel of {node.name} supports nftables with the `inet` family. The agent retries "
-                "automatically.",
-                observation.observed_ms / 1000,
-                warning=True,
-            )
-    yield from _list_boot_warnings(state, nodes)
+        yield Concern(names, NODE_FIREWALL, reason, cause, "Run `fairlead agents upgrade`.")
 
 
-def _list_boot_warnings(state: ClusterState, nodes: Iterable[Node]) -> Iterator[Concern]:
-    """Yield a warning for each node with a public IP address that cannot load the node firewall at boot."""
-    pod_cidrs = state.cluster.spec.spec.network.pod_cidrs
-    for node in nodes:
-        observation = get_active_condition(state.get_observations(node.id), BOOT_FIREWALL)
-        if observation and node.id in state.fleet.reachable and _has_public_address(node, pod_cidrs):
+def check_firewall_rules(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about a node whose agent cannot update the node firewall."""
+    for node, observation in _list_reports(facts, NODE_FIREWALL):
+        yield Concern(
+            (node.name,),
+            NODE_FIREWALL,
+            f"The node firewall on {node.name} is missing or outdated.",
+            f"The agent cannot update the rules: {observation.message.rstrip('.')}.",
+            f"Check that the kernel of {node.name} supports nftables with the `inet` family. The agent retries "
+            "automatically.",
+            observation.observed_ms / 1000,
+        )
+
+
+def check_boot_firewall(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about a node with a public IP address that cannot load the node firewall at boot."""
+    for node, observation in _list_reports(facts, BOOT_FIREWALL):
+        if _has_public_address(node, facts.cluster.spec.spec.network.pod_cidrs):
             yield Concern(
                 (node.name,),
                 NODE_FIREWALL,
@@ -71,8 +69,16 @@ def _list_boot_warnings(state: ClusterState, nodes: Iterable[Node]) -> Iterator[
                 f"Install the package `nftables` on {node.name}, and check that /etc is writable. The agent retries "
                 "automatically.",
                 observation.observed_ms / 1000,
-                warning=True,
             )
+
+
+def _list_reports(facts: ClusterFacts, condition: str) -> Iterator[tuple[Node, Observation]]:
+    """Yield the reachable nodes that report a condition, if the cluster has the node firewall."""
+    state = facts.state
+    for node in facts.nodes if has_node_firewall(facts.cluster) else ():
+        observation = get_active_condition(state.get_observations(node.id), condition)
+        if observation and node.id in state.fleet.reachable:
+            yield node, observation
 
 
 def _has_public_address(node: Node, pod_cidrs: tuple[Cidr, ...]) -> bool:

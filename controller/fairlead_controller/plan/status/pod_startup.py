@@ -5,7 +5,7 @@ They are derived from `fairlead_wire.protocol.conditions`. The planner never rea
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
 from fairlead_controller.model.concern import Concern
@@ -13,13 +13,12 @@ from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.pools import find_pool_name, is_dedicated_pool
 from fairlead_controller.plan.catalog import APISERVER, KUBELET
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import get_active_condition
-from fairlead_controller.plan.status.cni import CNI, check_cni_config, list_cni_concerns
+from fairlead_controller.plan.status.cni import CNI, check_cni_config, check_cni_present, check_sandboxes
 from fairlead_controller.plan.status.cordons import find_cordoned, is_component_healthy
-from fairlead_controller.plan.status.host_network import check_host_network
+from fairlead_controller.plan.status.facts import HealthFacts, MemberFacts
 from fairlead_wire.protocol import conditions
-from fairlead_wire.protocol.assignment import Subject
+from fairlead_wire.protocol.assignment import Assignment, Subject
 from fairlead_wire.protocol.task import TaskState
 
 PRESSURE = "pressure"
@@ -56,28 +55,20 @@ _NODE_CONDITIONS: Mapping[str, tuple[str, str, str]] = {
 """The subject, cause and remedy of each Node condition."""
 
 
-def find_startup_blockers(state: ClusterState, is_changing: bool) -> tuple[Concern, ...]:
-    """Return the concerns that keep new pods from starting.
+def find_startup_blockers(state: ClusterState) -> Iterator[Concern]:
+    """Yield the reasons why new pods cannot start during an operation, which cordons and taints nodes on purpose."""
+    facts = HealthFacts(state)
+    for check in (check_cni_present, check_sandboxes, check_admission):
+        yield from check(facts)
+    for name, observed in _list_reachable_nodes(facts):
+        member = MemberFacts(name, Assignment(), observed, is_changing=True)
+        yield from check_node_conditions(member)
+        yield from check_cni_config(member)
 
-    `is_changing` is set while an operation is running, which cordons and taints nodes on purpose.
-    """
-    fleet = state.fleet
-    cluster = state.cluster.name
-    reachable = {
-        claim.node_id: (fleet.get_node(claim.node_id).name, state.get_observations(claim.node_id))
-        for claim in fleet.list_claims(cluster)
-        if claim.node_id in fleet.reachable
-    }
-    return (
-        *list_cni_concerns(state),
-        *_check_admission(list(reachable.values())),
-        *(() if is_changing else _check_scheduling(state)),
-        *(
-            concern
-            for concerns in _NODE_CONCERNS_MEMO.get_many(cluster, reachable.items()).values()
-            for concern in concerns
-        ),
-    )
+
+def _list_reachable_nodes(facts: HealthFacts) -> Iterator[tuple[str, NodeObservations]]:
+    state = facts.state
+    return ((node.name, state.get_observations(node.id)) for node in facts.nodes if node.id in state.fleet.reachable)
 
 
 def describe_blocking_condition(state: ClusterState) -> str:
@@ -101,21 +92,10 @@ def _describe_condition(nodes: str, condition: str) -> str:
     return f"New pods cannot start on {nodes} because of the node condition {condition}."
 
 
-def _check_node(node: str, observed: NodeObservations) -> tuple[Concern, ...]:
-    """Return the concerns about one node's conditions, CNI configuration and firewall rules."""
-    return (
-        *_check_node_conditions(node, observed),
-        *check_cni_config(node, observed),
-        *_check_pod_firewall(node, observed),
-        *check_host_network(node, observed),
-    )
-
-
-_NODE_CONCERNS_MEMO = ClusterMemo(_check_node)
-
-
-def _check_node_conditions(node: str, observed: NodeObservations) -> Iterator[Concern]:
-    """Yield a concern for each active Node condition that blocks new pods, such as DiskPressure."""
+def check_node_conditions(facts: MemberFacts) -> Iterator[Concern]:
+    """Report a Node condition that blocks new pods, such as DiskPressure."""
+    node = facts.name
+    observed = facts.observed
     if not is_component_healthy(observed, KUBELET):
         return  # the conditions are outdated, and the kubelet has its own concern
     for name, (subject, cause, fix) in _NODE_CONDITIONS.items():
@@ -125,28 +105,14 @@ def _check_node_conditions(node: str, observed: NodeObservations) -> Iterator[Co
             yield Concern((node,), subject, reason, cause, fix.format(node=node), observation.observed_ms / 1000)
 
 
-def _check_pod_firewall(node: str, observed: NodeObservations) -> Iterator[Concern]:
-    """Yield a concern if an agent cannot write the firewall rules of `profile: cis`."""
-    if observation := get_active_condition(observed, conditions.POD_FIREWALL):
-        yield Concern(
-            (node,),
-            conditions.POD_FIREWALL,
-            f"Pods on {node} may be able to connect to etcd, the kubelets and the controller.",
-            f"The agent cannot update the pod firewall: {observation.message.rstrip('.')}.",
-            f"Check that the kernel of {node} supports nftables with the `inet` family. The agent retries "
-            "automatically.",
-            observation.observed_ms / 1000,
-        )
-
-
-def _check_admission(nodes: Sequence[tuple[str, NodeObservations]]) -> Iterator[Concern]:
-    """Yield a concern if admission control rejects every new pod.
+def check_admission(facts: HealthFacts) -> Iterator[Concern]:
+    """Report that an admission webhook or policy rejects every new pod.
 
     The concern names nodes only if other API servers admit pods, as when one node cannot reach a webhook.
     """
     reports = {
         node: observation
-        for node, observed in nodes
+        for node, observed in _list_reachable_nodes(facts)
         if (observation := observed.get((Subject.CONDITION, conditions.ADMISSION)))
         and is_component_healthy(observed, APISERVER)
     }
@@ -168,8 +134,11 @@ def _check_admission(nodes: Sequence[tuple[str, NodeObservations]]) -> Iterator[
     )
 
 
-def _check_scheduling(state: ClusterState) -> Iterator[Concern]:
-    """Yield a concern if no node accepts a pod without tolerations. Unhealthy nodes have their own concerns."""
+def check_scheduling(facts: HealthFacts) -> Iterator[Concern]:
+    """Report that all nodes that could run workloads are cordoned or tainted."""
+    if facts.is_changing:  # an operation cordons and taints nodes on purpose
+        return
+    state = facts.state
     candidates = _list_workload_nodes(state)
     cordoned = find_cordoned(state)
     tainted: dict[str, str] = {}

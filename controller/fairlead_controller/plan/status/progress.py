@@ -35,7 +35,7 @@ from fairlead_controller.plan.status.node_steps import (
     describe_failure,
     describe_node_failures,
 )
-from fairlead_controller.plan.status.pod_startup import SUBJECTS, describe_blocking_condition, find_startup_blockers
+from fairlead_controller.plan.status.pod_startup import describe_blocking_condition, find_startup_blockers
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.protocol.hook_logs import has_hook_log
 from fairlead_wire.protocol.task import TaskState
@@ -160,8 +160,7 @@ def _add_blocking_condition(state: ClusterState, progress: Progress) -> Progress
 
 def _explain_addon_failure(state: ClusterState, failure: str) -> str:
     """Return an add-on's error with its likely cause. The error is often only a symptom, such as a pending pod."""
-    concerns = find_startup_blockers(state, is_changing=True)
-    blocker = next((concern for concern in concerns if concern.subject in SUBJECTS), None)
+    blocker = next(find_startup_blockers(state), None)
     if blocker is None:
         return failure
     sentences = (f"{failure.rstrip('.')}.", blocker.reason, blocker.cause, blocker.cure)

@@ -6,7 +6,7 @@ if others are unreachable.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import combinations
 
@@ -18,6 +18,7 @@ from fairlead_controller.plan.observations import ObservedStatus, get_task_statu
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.placement.etcd_bootstrap import format_peer_url
 from fairlead_controller.plan.placement.etcd_members import plan_membership
+from fairlead_controller.plan.status.facts import HealthFacts
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.protocol.etcd_members import decode_members
 from fairlead_wire.protocol.task import TaskState
@@ -44,6 +45,12 @@ class MemberHealth:
     def quorum_size(self) -> int:
         """The number of members that etcd needs for quorum."""
         return quorum.compute_quorum(len(self.voters))
+
+
+def check_quorum(facts: HealthFacts) -> Iterator[Concern]:
+    """Report that etcd has lost quorum, so that the Kubernetes API is unavailable."""
+    if concern := find_quorum_loss(facts.state):
+        yield concern
 
 
 def find_quorum_loss(state: ClusterState) -> Concern | None:
@@ -73,8 +80,15 @@ def find_quorum_loss(state: ClusterState) -> Concern | None:
     )
 
 
-def find_split_brain(state: ClusterState) -> Concern | None:
-    """Return a concern if two healthy etcd members report disjoint member lists, which means separate etcd clusters."""
+def is_cause(quorum_loss: Concern, concern: Concern) -> bool:
+    """Return whether lost quorum explains the concern about a component. A faulty member keeps its own concern."""
+    is_faulty_member = concern.subject == catalog.ETCD and concern.nodes[0] in quorum_loss.nodes
+    return concern.subject in QUORUM_DEPENDENT_COMPONENTS and not concern.task_failed and not is_faulty_member
+
+
+def check_split_brain(facts: HealthFacts) -> Iterator[Concern]:
+    """Report two healthy etcd members that belong to different etcd clusters."""
+    state = facts.state
     names = {node_id: state.fleet.get_node(node_id).name for node_id in quorum.get_healthy_member_ids(state)}
     reports = (
         (name, state.find_observation(node_id, Subject.MEMBERS, catalog.ETCD)) for node_id, name in names.items()
@@ -82,25 +96,26 @@ def find_split_brain(state: ClusterState) -> Concern | None:
     member_ids = {name: {member.id for member in decode_members(report.message)} for name, report in reports if report}
     for first, second in combinations(sorted(filter(member_ids.get, member_ids)), 2):
         if member_ids[first].isdisjoint(member_ids[second]):
-            return Concern(
+            yield Concern(
                 (first, second),
                 catalog.ETCD,
                 f"{first} and {second} belong to different etcd clusters (split brain), so their data diverges.",
                 cure="Decide which etcd cluster has the data that you want to keep. Shut down the servers with "
                 "the outdated data, and run `fairlead node replace` for each of them.",
             )
-    return None
+            return
 
 
 def describe_fault_tolerance(state: ClusterState, unreachable: Collection[str]) -> str:
     """Describe how many more etcd members may fail while these nodes are unreachable.
 
-    The result is empty if none of them is a member, or if etcd has no quorum.
+    The result is empty if none of them is a member, or if no current report shows that etcd has quorum.
     """
     members = _get_member_health(state)
     claimed = {state.fleet.get_node(node_id).name for node_id in quorum.get_member_ids(state)}
     remaining = len(set(members.voters) - set(members.unreachable))
-    if claimed.isdisjoint(unreachable) or remaining < members.quorum_size or members.unhealthy:
+    has_quorum = remaining >= members.quorum_size and bool(quorum.get_healthy_member_ids(state))
+    if claimed.isdisjoint(unreachable) or not has_quorum:
         return ""
     spare = remaining - members.quorum_size
     outlook = (

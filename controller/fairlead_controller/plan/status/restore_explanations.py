@@ -1,8 +1,8 @@
-"""Builds the `fairlead why` explanations for a running restore and for warnings about backups."""
+"""Builds the `fairlead why` explanations for a running restore."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import ClusterState
@@ -11,7 +11,6 @@ from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.operations.restore.progress import describe_phases
 from fairlead_controller.plan.status.blockers import WATCH_HINT
-from fairlead_controller.plan.status.explain import HEALTHY_REMARK
 
 
 def explain_running_restore(
@@ -34,20 +33,10 @@ def explain_running_restore(
         for number, phase in enumerate(phases, 1)
         if phase.state == "running"
     ]
-    return [*explanations, *(explain_concern(name, concern) for concern in concerns)]
+    return [*explanations, *map(explain_concern, concerns)]
 
 
-def add_warnings(explanations: Sequence[Explanation], warnings: Sequence[Explanation]) -> list[Explanation]:
-    """Add warnings to the explanations of healthy clusters, which then no longer report that there is no problem."""
-    healthy = [
-        replace(item, remark="") if warnings and item.remark == HEALTHY_REMARK else item for item in explanations
-    ]
-    if len(healthy) > 1:  # the CLI shows only the first explanations
-        return [*warnings, *healthy]
-    return [*healthy, *warnings]
-
-
-def explain_concern(cluster: str, concern: Concern) -> Explanation:
+def explain_concern(concern: Concern) -> Explanation:
     """Return a concern as an explanation, without searching the event log for its causes."""
     fact = Fact(concern.reason.rstrip("."), concern.since, True, concern.nodes)
-    return Explanation(cluster, (fact,), concern.cure, concern.cause)
+    return Explanation(concern.cluster, (fact,), concern.cure, concern.cause, concern.warning, concern.code)

@@ -60,7 +60,5 @@ def find_restore_problem(state: ClusterState, phased: PhasedOperation, is_late: 
         for id, items in failed.items()
         if not is_late and any(item.is_confirmed for item in items)
     )
-    blockers = (
-        item.reason for item in find_startup_blockers(state, is_changing=True) if not (item.warning or item.nodes)
-    )
+    blockers = (item.reason for item in find_startup_blockers(state) if not item.nodes)
     return next(blockers, "").rstrip(".") or next(others, "")

@@ -11,26 +11,29 @@ from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.operations.progress import describe_next_step, describe_wait
 from fairlead_controller.plan.rolling_tables import get_phase, is_paused_by_user, list_phases
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
+from fairlead_controller.plan.status.facts import ClusterFacts, HealthFacts
 
 
-def list_stop_concerns(cluster: Cluster) -> Iterator[Concern]:
-    """Yield an error if a failure has stopped the cluster's rolling operation."""
+def check_stop(facts: HealthFacts) -> Iterator[Concern]:
+    """Report an upgrade, rotation, conversion or reboot that a failure has stopped."""
+    cluster = facts.cluster
     rolling = cluster.rolling
     if rolling is not None and rolling.error:
         reason = f"The {rolling.kind} of cluster {cluster.name} stopped in phase {rolling.phase}: {rolling.error}."
         yield Concern((), rolling.kind.value, reason, cure=describe_next_step(cluster, rolling))
 
 
-def list_pause_warnings(state: ClusterState) -> Iterator[Concern]:
-    """Yield a warning if a pause holds replacements, or a rolling operation, which blocks most other changes."""
-    cluster, rolling = state.cluster, state.cluster.rolling
+def check_pause(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about a paused rollout, or about an operation that is paused or awaits approval."""
+    cluster = facts.cluster
+    rolling = cluster.rolling
     if rolling is not None and cluster.paused and not rolling.error:
         reason = f"The {rolling.kind} of cluster {cluster.name} {_describe_pause(cluster)} in phase {rolling.phase}."
-        yield Concern((), rolling.kind.value, reason, cure=describe_next_step(cluster, rolling), warning=True)
-    elif rolling is None and cluster.paused and compute_cluster_diff(state).has_replacements:
+        yield Concern((), rolling.kind.value, reason, cure=describe_next_step(cluster, rolling))
+    elif rolling is None and cluster.paused and compute_cluster_diff(facts.state).has_replacements:
         reason = f"The rollout of cluster {cluster.name} is paused, and some components are not updated yet."
         remedy = f"Run `fairlead rollout resume {cluster.name}` to continue."
-        yield Concern((), "rollout", reason, cure=remedy, warning=True)
+        yield Concern((), "rollout", reason, cure=remedy)
 
 
 def explain_phase(state: ClusterState, operation: Operation, default_remedy: str) -> Iterator[Explanation]:

@@ -9,7 +9,8 @@ from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.plan.placement.nodes import matches_labels
-from fairlead_controller.plan.status.concerns import UNREACHABLE_REMEDY
+from fairlead_controller.plan.status.checks import FREE_NODE_UNREACHABLE
+from fairlead_controller.plan.status.node_concerns import UNREACHABLE_REMEDY
 
 
 def explain_unassigned_node(
@@ -17,9 +18,8 @@ def explain_unassigned_node(
 ) -> Explanation:
     """Return an explanation of why a node is in no cluster. `last_seen` is a Unix time."""
     if not is_reachable:
-        return Explanation(
-            "", (Fact(f"{node.name} is unreachable", last_seen, True, (node.name,)),), UNREACHABLE_REMEDY
-        )
+        fact = Fact(f"{node.name} is unreachable", last_seen, True, (node.name,))
+        return Explanation("", (fact,), UNREACHABLE_REMEDY, code=FREE_NODE_UNREACHABLE)
     target_cluster = next((cluster for cluster in clusters if cluster.name == node.wanted_cluster), None)
     reason, remedy = _find_reason_and_remedy(node, target_cluster)
     unassigned_fact = Fact(

@@ -1165,6 +1165,11 @@ class GetClusterResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CLUSTER_FIELD_NUMBER: _builtins.int
+    EFFECTIVE_SPEC_JSON_FIELD_NUMBER: _builtins.int
+    effective_spec_json: _builtins.str
+    """The spec of the latest revision as the controller reads it, in JSON: with camelCase keys, expanded shorthands and
+    inherited protections. Empty for controllers older than 0.5.0.
+    """
     @_builtins.property
     def cluster(self) -> Global___Cluster:
         """The requested cluster."""
@@ -1173,10 +1178,11 @@ class GetClusterResponse(_message.Message):
         self,
         *,
         cluster: Global___Cluster | None = ...,
+        effective_spec_json: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "effective_spec_json", b"effective_spec_json"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

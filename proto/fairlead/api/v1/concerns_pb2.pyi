@@ -58,6 +58,7 @@ class Concern(_message.Message):
     SINCE_FIELD_NUMBER: _builtins.int
     SEVERITY_FIELD_NUMBER: _builtins.int
     CLUSTER_FIELD_NUMBER: _builtins.int
+    CODE_FIELD_NUMBER: _builtins.int
     subject: _builtins.str
     """The affected component, or another subject such as `pods`, `node` or `change`."""
     reason: _builtins.str
@@ -71,6 +72,10 @@ class Concern(_message.Message):
     cluster: _builtins.str
     """The resource name of the affected cluster. Empty if the concern applies to the fleet or to nodes that are not in a
     cluster.
+    """
+    code: _builtins.str
+    """The stable code of the status check that found the problem, such as `node-unreachable`. Empty for controllers
+    older than 0.5.0. New codes can be added in any release.
     """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -91,10 +96,11 @@ class Concern(_message.Message):
         since: _timestamp_pb2.Timestamp | None = ...,
         severity: Global___ConcernSeverity.ValueType = ...,
         cluster: _builtins.str = ...,
+        code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "cluster", b"cluster", "cure", b"cure", "nodes", b"nodes", "reason", b"reason", "severity", b"severity", "since", b"since", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "cluster", b"cluster", "code", b"code", "cure", b"cure", "nodes", b"nodes", "reason", b"reason", "severity", b"severity", "since", b"since", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -76,6 +76,7 @@ class Explanation(_message.Message):
     CURE_FIELD_NUMBER: _builtins.int
     REMARK_FIELD_NUMBER: _builtins.int
     WELL_FIELD_NUMBER: _builtins.int
+    CODE_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The name of the cluster. Empty for a node that is not in a cluster."""
     cure: _builtins.str
@@ -83,7 +84,9 @@ class Explanation(_message.Message):
     remark: _builtins.str
     """Additional information, in one sentence. Can be empty."""
     well: _builtins.bool
-    """Whether the subject has no problems."""
+    """Whether the subject has no problems. Also set for a warning, which has a `code`."""
+    code: _builtins.str
+    """The code of the concern that is explained, as in `Concern.code`. Empty for a healthy subject or a running change."""
     @_builtins.property
     def facts(self) -> _containers.RepeatedCompositeFieldContainer[Global___Fact]:
         """The facts, starting with the current state. Each fact is caused by the next fact in the list."""
@@ -96,10 +99,11 @@ class Explanation(_message.Message):
         cure: _builtins.str = ...,
         remark: _builtins.str = ...,
         well: _builtins.bool = ...,
+        code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "cure", b"cure", "facts", b"facts", "remark", b"remark", "well", b"well"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "code", b"code", "cure", b"cure", "facts", b"facts", "remark", b"remark", "well", b"well"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

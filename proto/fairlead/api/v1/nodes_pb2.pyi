@@ -295,7 +295,7 @@ class Node(_message.Message):
 
     @_builtins.property
     def concerns(self) -> _containers.RepeatedCompositeFieldContainer[_concerns_pb2.Concern]:
-        """The concerns of the node's cluster that apply to the node. Set only by `GetNode`."""
+        """The errors and warnings that name the node. Set only by `GetNode`."""
 
     @_builtins.property
     def usage(self) -> Global___Usage:

@@ -14,6 +14,7 @@ from fairlead_controller.model.security.credentials import (
 from fairlead_controller.model.security.credentials import CredentialKind as Kind
 from fairlead_controller.model.security.issued_kubeconfig import IssuedKubeconfig
 from fairlead_controller.model.user import SessionKind, User, WebSession
+from fairlead_controller.plan.status.facts import FleetFacts
 from fairlead_controller.plan.status.keys.dependents import format_utc_time
 from fairlead_wire.security.sso import is_sso_name
 
@@ -108,9 +109,10 @@ def describe_session(session: WebSession) -> Credential:
     return Credential(kind, session.id, session.ends_at, Renewer.NONE, warning, session.name)
 
 
-def list_credential_warnings(credentials: Iterable[Credential], now: float) -> Iterator[tuple[str, Concern]]:
-    """Yield a warning for each credential that expires soon, with the name of its cluster if it has one."""
-    for credential in credentials:
+def check_credentials(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn about a context, kubeconfig, token or certificate of the fleet that expires soon and was not renewed."""
+    now = facts.now
+    for credential in facts.credentials:
         if not credential.needs_warning(now):
             continue
         subject, fix = _TEXTS[credential.kind]
@@ -118,4 +120,4 @@ def list_credential_warnings(credentials: Iterable[Credential], now: float) -> I
             fix = _RENEW_CONTEXT
         verb = "expires" if credential.expires_at > now else "expired"
         reason = f"{subject.format_map(vars(credential))} {verb} at {format_utc_time(credential.expires_at)}."
-        yield credential.cluster, Concern((), CREDENTIALS, reason, cure=fix.format_map(vars(credential)), warning=True)
+        yield Concern((), CREDENTIALS, reason, cure=fix.format_map(vars(credential)), cluster=credential.cluster)

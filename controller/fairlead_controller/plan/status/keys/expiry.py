@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.plan.memo import cache_per_instance
+from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.plan.status.keys.dependents import format_utc_time
-from fairlead_controller.plan.status.keys.inventory import NodeCertificate
+from fairlead_controller.plan.status.keys.inventory import NodeCertificate, list_node_certificates
 
 CERTIFICATES = "certificates"
 CA_WARNING_SECONDS = 180 * 86_400
@@ -30,32 +33,51 @@ class CaExpiry:
     unknown: int
 
 
-def summarize_expiry(name: KeyName, expires_at: float, certificates: Iterable[NodeCertificate]) -> CaExpiry:
-    """Return the summary for one CA, from all node certificates of its cluster."""
-    signed = [certificate for certificate in certificates if certificate.spec.authority == name]
-    reported = [certificate for certificate in signed if certificate.expires_at]
-    first = min(reported, key=lambda certificate: certificate.expires_at, default=None)
-    return CaExpiry(name, expires_at, first, len(signed) - len(reported))
+def summarize_expiries(facts: ClusterFacts) -> list[CaExpiry]:
+    """Return the expiry of each CA of a cluster, and of the certificates that it signs."""
+    signed = _summarize_certificates(facts.state)
+    return [CaExpiry(name, expires_at, *signed.get(name, (None, 0))) for name, expires_at in facts.ca_expiries.items()]
 
 
-def list_expiry_warnings(cluster: str, expiries: Iterable[CaExpiry], now: float) -> Iterator[Concern]:
-    """Yield a warning for each CA that expires soon, or else for its first certificate that does.
+@cache_per_instance
+def _summarize_certificates(state: ClusterState) -> dict[str, tuple[NodeCertificate | None, int]]:
+    """Return for each CA the node certificate that expires first, and the number with an unknown expiry."""
+    by_ca: dict[str, list[NodeCertificate]] = {}
+    for certificate in list_node_certificates(state):
+        by_ca.setdefault(certificate.spec.authority, []).append(certificate)
+    summaries = {}
+    for name, signed in by_ca.items():
+        reported = [certificate for certificate in signed if certificate.expires_at]
+        first = min(reported, key=lambda certificate: certificate.expires_at, default=None)
+        summaries[name] = (first, len(signed) - len(reported))
+    return summaries
 
-    No certificate is valid for longer than its CA, so only a new CA helps in the first case.
+
+def check_cas(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about a cluster CA that expires within 180 days."""
+    cluster = facts.cluster.name
+    for name, expires_at in facts.ca_expiries.items():
+        if expires_at - facts.now < CA_WARNING_SECONDS:
+            reason = f"The {name.noun} of cluster {cluster} {_describe_expiry(expires_at, facts.now)}."
+            remedy = f"Run `fairlead certs rotate {cluster} --ca {name}` to replace the CA."
+            yield Concern((), CERTIFICATES, reason, cure=remedy)
+
+
+def check_certificates(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about a node certificate that expires within 30 days, because its agent has not renewed it.
+
+    No certificate is valid for longer than its CA, so an expiring CA is reported instead.
     """
-    for expiry in expiries:
+    for expiry in summarize_expiries(facts):
         first = expiry.first_certificate
-        if expiry.expires_at - now < CA_WARNING_SECONDS:
-            reason = f"The {expiry.name.noun} of cluster {cluster} {_describe_expiry(expiry.expires_at, now)}."
-            remedy = f"Run `fairlead certs rotate {cluster} --ca {expiry.name}` to replace the CA."
-            yield Concern((), CERTIFICATES, reason, cure=remedy, warning=True)
-        elif first is not None and first.expires_at - now < CERTIFICATE_WARNING_SECONDS:
-            reason = f"Certificate {first.name} on {first.node} {_describe_expiry(first.expires_at, now)}."
+        has_valid_ca = expiry.expires_at - facts.now >= CA_WARNING_SECONDS
+        if has_valid_ca and first is not None and first.expires_at - facts.now < CERTIFICATE_WARNING_SECONDS:
+            reason = f"Certificate {first.name} on {first.node} {_describe_expiry(first.expires_at, facts.now)}."
             remedy = (
-                f"Run `fairlead certs ls {cluster}` to list all certificates, and `docker logs fairlead-agent` on the "
-                "node to see why the agent has not renewed them."
+                f"Run `fairlead certs ls {facts.cluster.name}` to list all certificates, and "
+                "`docker logs fairlead-agent` on the node to see why the agent has not renewed them."
             )
-            yield Concern((first.node,), CERTIFICATES, reason, cure=remedy, warning=True)
+            yield Concern((first.node,), CERTIFICATES, reason, cure=remedy)
 
 
 def _describe_expiry(expires_at: float, now: float) -> str:

@@ -1,0 +1,146 @@
+"""Checks the nodes themselves: their selection, connection, address and disks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fairlead_controller.model.concern import Concern
+from fairlead_controller.plan.desired.eviction import EvictionThresholds, compute_threshold_bytes
+from fairlead_controller.plan.formatting import choose_verb, join_names
+from fairlead_controller.plan.operations.restore.progress import is_running
+from fairlead_controller.plan.placement.nodes import place_nodes
+from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts, HealthFacts, NodeFacts
+from fairlead_controller.plan.status.quorum_loss import describe_fault_tolerance
+from fairlead_controller.plan.status.unreachable_advice import advise_on_unreachable
+from fairlead_wire.protocol.disk_margin import EVICTION_MARGIN_PERCENT
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
+from fairlead_wire.protocol.usage import CONTAINERD, DOCKER, Disk
+
+# The subjects of these concerns.
+NODE = "node"
+PLACEMENT = "placement"
+DISK = "disk"
+LOST_NODE = "lost-node"
+
+LOW_PERCENT = 10
+UNREACHABLE_REMEDY = "Check that the server is running, then run `docker logs fairlead-agent` on it."
+CONFIRM_REMEDY = "Review the restore with `fairlead fleet show`, then run `fairlead fleet confirm`."
+
+
+def check_placement(facts: HealthFacts) -> Iterator[Concern]:
+    """Report that the fleet does not have the nodes that a cluster's spec requires."""
+    for problem in place_nodes(facts.cluster, facts.state.fleet).problems:
+        yield Concern((), PLACEMENT, f"{problem}.")
+
+
+def check_reachable(facts: HealthFacts) -> Iterator[Concern]:
+    """Report the nodes of a cluster whose agents are not connected."""
+    state = facts.state
+    fleet = state.fleet
+    nodes = [node for node in facts.nodes if node.id not in fleet.reachable and node.id not in fleet.observed_only]
+    if not nodes:
+        return
+    names = tuple(node.name for node in nodes)
+    reason = (
+        f"{join_names(names)} {choose_verb(names)} unreachable, so Fairlead cannot monitor or update "
+        f"{'it' if len(names) == 1 else 'them'}."
+    )
+    advice = advise_on_unreachable(state, nodes, facts.backups.snapshots)
+    tolerance = "" if is_running(state.cluster) else describe_fault_tolerance(state, names)
+    yield Concern(
+        names,
+        NODE,
+        f"{reason} {tolerance}".rstrip(),
+        cure=f"{UNREACHABLE_REMEDY} {advice}".rstrip(),
+        since=min(facts.last_seen.get(node.id, 0.0) for node in nodes),
+        may_forget=not advice,
+    )
+
+
+def check_holds(facts: HealthFacts) -> Iterator[Concern]:
+    """Report the nodes that Fairlead does not change until an admin confirms the controller's restored database."""
+    fleet = facts.state.fleet
+    if names := tuple(node.name for node in facts.nodes if node.id in fleet.observed_only):
+        reason = f"Changes to {join_names(names)} are on hold until an admin confirms the restored database."
+        remedy = "Run `fairlead fleet show` to see whether these nodes need your latest spec or a newer backup."
+        yield Concern(names, NODE, reason, cure=CONFIRM_REMEDY if fleet.unconfirmed else remedy)
+
+
+def check_addresses(facts: HealthFacts) -> Iterator[Concern]:
+    """Report a node whose server has lost its registered IP address."""
+    for node in facts.nodes:
+        if node.lacks_address:
+            reason = f"{node.name} no longer has its registered IP address {node.address}."
+            remedy = f"Run `fairlead node check {node.name}` to see how to fix this."
+            yield Concern((node.name,), NODE, reason, cure=remedy)
+
+
+def check_reporting(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about connected nodes that have not reported their components since an outage or an overload."""
+    if names := tuple(node.name for node in facts.nodes if node.id in facts.state.fleet.silent):
+        yield Concern(
+            names,
+            NODE,
+            f"The health of {join_names(names)} is unknown.",
+            "The agent has just reconnected, or its server is overloaded.",
+            "If this lasts for more than a minute, check the server's load and `docker logs fairlead-agent`.",
+        )
+
+
+def check_join_findings(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn about a preflight check that failed after a node joined or was promoted automatically."""
+    for node in facts.nodes:
+        for error in facts.join_errors.get(node.id, ()):
+            reason = f"{error.node} fails the preflight check {error.check}."
+            yield Concern((error.node,), "preflight", reason, error.reason, error.cure)
+
+
+def check_lost_nodes(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn about the former etcd members that a restore left out, until they are cleaned up or forgotten."""
+    for cluster, names in facts.lost_nodes.items():
+        yield Concern(
+            tuple(names),
+            LOST_NODE,
+            f"{join_names(names)} {choose_verb(names)} lost: an etcd restore or recovery continued without "
+            f"{'it' if len(names) == 1 else 'them'}.",
+            "A lost node keeps its old components and etcd data until its agent reconnects and makes it a free node.",
+            f"If a server is permanently lost, run `fairlead node forget {names[0]}`.",
+            cluster=cluster,
+        )
+
+
+def check_free_nodes(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn about unreachable nodes that are in no cluster."""
+    if names := tuple(facts.unreachable_free_nodes):
+        reason = f"{join_names(names)} (not in any cluster) {choose_verb(names)} unreachable."
+        yield Concern(names, NODE, reason, cure=UNREACHABLE_REMEDY, since=min(facts.unreachable_free_nodes.values()))
+
+
+def check_disks(facts: NodeFacts) -> Iterator[Concern]:
+    """Warn if a disk of a node is low on space."""
+    node = facts.node.name
+    eviction = facts.eviction
+    limits = ((disk, _get_min_free_percent(disk, eviction)) for disk in (facts.usage.disks if facts.usage else ()))
+    low = {disk.purpose: limit for disk, limit in limits if is_low_on_space(disk.free_bytes, disk.total_bytes, limit)}
+    if low:
+        purposes = " and ".join("Docker" if purpose == DOCKER else purpose for purpose in low)
+        reason = f"The disk for {purposes} on {node} has less than {max(low.values())}% free space."
+        if DOCKER in low or CONTAINERD in low:
+            reason += f" Below {eviction.imagefs}, the kubelet deletes images and evicts pods."
+        remedy = "Free up disk space on the node. Run `docker system df` on it to see Docker's disk usage."
+        if CONTAINERD in low:
+            remedy += f" Pods and their images are in {CONTAINERD_ROOT}."
+        yield Concern((node,), DISK, reason, cure=remedy)
+
+
+def _get_min_free_percent(disk: Disk, eviction: EvictionThresholds) -> int:
+    """Return the percentage of free space below which a disk causes a warning."""
+    if disk.purpose not in (DOCKER, CONTAINERD) or not disk.total_bytes:
+        return LOW_PERCENT
+    threshold_bytes = compute_threshold_bytes(eviction.imagefs, disk.total_bytes)
+    return round(100 * threshold_bytes / disk.total_bytes) + EVICTION_MARGIN_PERCENT
+
+
+def is_low_on_space(free: int, total: int, percent: int) -> bool:
+    """Return whether less than `percent` of a disk is free."""
+    return free * 100 < total * percent
