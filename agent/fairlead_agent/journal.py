@@ -27,10 +27,10 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf import json_format
 
 from fairlead.agent.v1 import session_pb2, task_pb2
-from fairlead_agent.host.linux_host import JOURNAL_FILE_NAME
 from fairlead_agent.machine.view import FailedReplacement, Fallback, PersistentState
 from fairlead_wire.errors import Refused
 from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol.agent_files import FORMAT, JOURNAL_FILE, decode_versioned
 from fairlead_wire.protocol.assignment import Assignment, FileSpec, ObjectSpec, normalize_assignment
 from fairlead_wire.protocol.assignment_messages import decode_assignment, encode_assignment
 from fairlead_wire.protocol.codec import from_message, to_message
@@ -38,8 +38,7 @@ from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
-FORMAT = 1
-FILE_NAME = JOURNAL_FILE_NAME
+FILE_NAME = JOURNAL_FILE
 KEY_FILE_NAME = "journal.key"
 _KEY_BYTES = 32
 _NONCE_BYTES = 12
@@ -122,13 +121,7 @@ def encode_journal(persistent: PersistentState) -> bytes:
 
 def decode_journal(content: bytes) -> PersistentState:
     """Parse the unencrypted part of the journal. Raises `ValueError` if it is damaged or has another format."""
-    try:
-        document = json.loads(content)
-        format_version = document["format"]
-    except (ValueError, KeyError, TypeError):
-        raise ValueError("is corrupt") from None
-    if format_version != FORMAT:
-        raise ValueError(f"has format version {format_version}, but this agent supports only version {FORMAT}")
+    document = decode_versioned(content)
     try:
         return _from_document(document)
     except (ValueError, KeyError, TypeError, json_format.ParseError) as error:

@@ -13,12 +13,10 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
-import yaml
-
 from fairlead_cli.api_server_probe import list_responding
 from fairlead_cli.client import Client
 from fairlead_cli.kubeconfig_file import Kubeconfig, get_servers, keep_routes, set_default_server
-from fairlead_cli.lookup import get_cluster, list_nodes
+from fairlead_cli.lookup import get_config, list_nodes
 from fairlead_wire.errors import Denied, Missing
 from fairlead_wire.util.hosts import join_address, split_address
 
@@ -51,14 +49,14 @@ async def list_other_addresses(
     """
     hosts = list(hosts)
     with suppress(Denied, Missing):  # a tenant can read neither
-        spec = yaml.safe_load((await get_cluster(client, cluster)).spec_yaml or "spec: {}")["spec"]
-        hosts += (name for name in (spec.get("controlPlane") or {}).get("extraSANs") or () if "*" not in name)
+        config = await get_config(client, cluster)
+        hosts += (name for name in config.control_plane.extra_sans if "*" not in name)
         nodes = await list_nodes(client, cluster)
         hosts += (address for node in nodes if node.role == "control-plane" for address in node.external_addresses)
     hosts.append(split_address(client.context.endpoint)[0])
     addresses = [join_address(host, API_SERVER_PORT) for host in hosts if host not in _LOOPBACK_HOSTS]
-    for config in previous:
-        for name, server in get_servers(config).items():
+    for kubeconfig in previous:
+        for name, server in get_servers(kubeconfig).items():
             if name.partition("@")[0] == f"fairlead-{cluster}" and "tls-server-name" in server:
                 addresses.append(str(server.get("server")).removeprefix("https://"))
     return sorted(dict.fromkeys(addresses), key=lambda address: is_tunnel(build_route(address)))

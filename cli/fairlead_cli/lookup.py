@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, fleet_pb2, nodes_pb2
 from fairlead_cli.client import UNKNOWN_THERE, Client
 from fairlead_cli.render.concerns import is_warning
 from fairlead_wire.errors import FairleadError
+
+if TYPE_CHECKING:
+    from fairlead_controller.offline.specs import ClusterConfig
 
 
 async def get_cluster(client: Client, name: str) -> clusters_pb2.Cluster:
@@ -15,6 +19,17 @@ async def get_cluster(client: Client, name: str) -> clusters_pb2.Cluster:
     response = await client.call(client.clusters.GetCluster, clusters_pb2.GetClusterRequest(name=f"clusters/{name}"))
     cluster: clusters_pb2.Cluster = response.cluster
     return cluster
+
+
+async def get_config(client: Client, name: str) -> ClusterConfig:
+    """Fetch the `spec` section of a cluster's latest revision, as the controller reads it."""
+    # Imported late, because most commands do not need pydantic.
+    from fairlead_controller.offline.specs import parse_effective_spec, parse_spec_text
+
+    response = await client.call(client.clusters.GetCluster, clusters_pb2.GetClusterRequest(name=f"clusters/{name}"))
+    if response.effective_spec_json:
+        return parse_effective_spec(response.effective_spec_json).spec
+    return parse_spec_text(response.cluster.spec_yaml, f"The spec of cluster {name}").spec  # controllers before 0.5.0
 
 
 async def list_clusters(client: Client) -> list[clusters_pb2.Cluster]:

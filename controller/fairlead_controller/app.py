@@ -10,6 +10,7 @@ import os
 import sys
 import traceback
 from collections.abc import Sequence
+from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any
@@ -28,7 +29,8 @@ from fairlead_controller.wiring.config import (
     find_registry_program,
     get_default_context_path,
 )
-from fairlead_wire.errors import FairleadError
+from fairlead_wire.errors import FairleadError, Invalid
+from fairlead_wire.protocol.command_results import RESULT_FILE_VARIABLE, encode_error
 from fairlead_wire.util.pasted_secrets import hiding_pasted_secrets, reject_private_key
 
 app = typer.Typer(
@@ -517,19 +519,18 @@ def _run_command(arguments: Sequence[str]) -> int:
         context = getattr(error, "ctx", None)
         message = error.format_message()
         command_path = context.command_path if context else "fairlead-controller"
-        return _report_error(
-            message if message.endswith(("?", ")")) else message.rstrip(".") + ".",
-            f"Run `{command_path} --help` for usage.",
-        )
+        message = message if message.endswith(("?", ")")) else message.rstrip(".") + "."
+        return _report_error(Invalid(message, f"Run `{command_path} --help` for usage."))
     except FairleadError as error:
-        return _report_error(error.message, error.next_step)
+        return _report_error(error)
     except (KeyboardInterrupt, typer.Abort):
         return 130
     except Exception as error:
         if os.environ.get("FAIRLEAD_DEBUG"):
             traceback.print_exception(error)
         summary = f"Internal error in fairlead-controller: {type(error).__name__}: {error}."
-        return _report_error(summary, "Run the command again with FAIRLEAD_DEBUG=1, and report the output as a bug.")
+        next_step = "Run the command again with FAIRLEAD_DEBUG=1, and report the output as a bug."
+        return _report_error(FairleadError(summary, next_step))
     return result if isinstance(result, int) else 0
 
 
@@ -538,9 +539,13 @@ def run() -> int:
     return main(sys.argv[1:])
 
 
-def _report_error(message: str, next_step: str) -> int:
-    """Print an error and its next step to standard error, and return exit code 1."""
-    typer.echo(f"Error: {message}", err=True)
-    if next_step:
-        typer.echo(f"→ {next_step}", err=True)
+def _report_error(error: FairleadError) -> int:
+    """Write an error to the caller's result file, or else to standard error, and return exit code 1."""
+    if result_file := os.environ.get(RESULT_FILE_VARIABLE):
+        with suppress(OSError):  # the error is printed instead
+            Path(result_file).write_bytes(encode_error(error))
+            return 1
+    typer.echo(f"Error: {error.message}", err=True)
+    if error.next_step:
+        typer.echo(f"→ {error.next_step}", err=True)
     return 1

@@ -91,7 +91,7 @@ require_unmoved_controller_tag() {
 
 # Run a `fairlead-controller` command. Standard input is a tar archive of its input files.
 # Arguments: "stop" if the controller must not run meanwhile, the image for a new server, and then the command.
-# Prints the exit code, and then the command's output and its output file as one line of base64 each.
+# Prints the exit code, and then the command's output, its output file and its JSON result as one line of base64 each.
 administer_controller() {
   # The idle container of a replaced controller has missed the fleet's upgrades.
   [ ! -s "$controller_dir/replaced-by" ] || remove_containers "name=^$controller\$"
@@ -112,11 +112,12 @@ administer_controller() {
     install -m 600 "$transfer/seal.key" "$controller_dir/seal.key"
     has_new_key=1
   fi
+  transfer_options="-v $transfer:/transfer -e FAIRLEAD_RESULT_FILE=/transfer/result"
   if has_container "$owner"; then
     [ "$mode" != stop ] || docker stop -t 20 "$owner" >/dev/null
-    run_beside "$owner" "-v $transfer:/transfer" "$@" >"$transfer/log" 2>&1 || code=$?
+    run_beside "$owner" "$transfer_options" "$@" >"$transfer/log" 2>&1 || code=$?
   else
-    docker run --rm $controller_options ${input_mounts-} -v "$transfer:/transfer" "$image" "$@" >"$transfer/log" 2>&1 || code=$?
+    docker run --rm $controller_options ${input_mounts-} $transfer_options "$image" "$@" >"$transfer/log" 2>&1 || code=$?
   fi
   # A wrong key must not block the next attempt.
   if [ -n "$has_new_key" ] && [ ! -e "$controller_dir/fairlead.db" ]; then rm "$controller_dir/seal.key"; fi
@@ -125,5 +126,5 @@ administer_controller() {
     if [ "$owner" = "$controller" ]; then start_controller "$image" "${web_port-}"; else finish_rollback; fi
   fi
   echo "$code"
-  for file in log out; do [ ! -e "$transfer/$file" ] || base64 -w 0 "$transfer/$file"; echo; done
+  for file in log out result; do [ ! -e "$transfer/$file" ] || base64 -w 0 "$transfer/$file"; echo; done
 }

@@ -17,9 +17,10 @@ from dataclasses import dataclass
 from fairlead_agent.effects import Host, HostFailure
 from fairlead_agent.firewall import leak_guard_rules, node_firewall_rules
 from fairlead_agent.firewall.firewall_table import render_script
-from fairlead_agent.host.linux_host import JOURNAL_FILE_NAME, STATE_DIRECTORY
+from fairlead_agent.host.linux_host import STATE_DIRECTORY
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.reboot import SYSTEMD_DIRECTORY
+from fairlead_wire.protocol.agent_files import JOURNAL_FILE
 from fairlead_wire.protocol.assignment import FileSpec
 
 NFT_PROGRAMS = ("/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft")
@@ -66,7 +67,7 @@ _SOURCE_PREFIX = "# source "
 # systemd turns "$$" into "$". The digests are not in the unit, because each change would require a daemon-reload.
 _CHECK_SOURCES = (
     f'for digest in $$(sed -n "s/^{_SOURCE_PREFIX}//p" {{unit.rules_file}}); '
-    f"do grep -qF $$digest {STATE_DIRECTORY}/{JOURNAL_FILE_NAME} || exit 1; done"
+    f"do grep -qF $$digest {STATE_DIRECTORY}/{JOURNAL_FILE} || exit 1; done"
 )
 # nftables.service flushes all rules before network-pre.target. Docker already starts after that target, so this order
 # cannot create a cycle. The condition disables the unit if a user deletes the agent's state instead of uninstalling.

@@ -31,7 +31,6 @@ from fairlead_wire.protocol.task import Footprint
 from fairlead_wire.util.atomic_files import read_or_empty, replace_file, sync_directory
 
 STATE_DIRECTORY = Path("/var/lib/fairlead")
-JOURNAL_FILE_NAME = "journal.json"
 BOOT_MARKER = "/run/fairlead/boot"
 LOGIND_DIRECTORY = "/etc/systemd/logind.conf.d"
 """The kubelet creates this directory. Other programs share it, so it cannot be part of a footprint."""

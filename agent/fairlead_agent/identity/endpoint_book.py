@@ -12,9 +12,10 @@ from dataclasses import asdict, replace
 
 from fairlead_agent.host import disk_errors
 from fairlead_agent.identity.known_endpoints import KnownEndpoints
-from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints, select_valid
+from fairlead_wire.protocol.agent_files import Identity, SavedEndpoints, decode_endpoints
+from fairlead_wire.protocol.endpoints import Endpoint, select_valid
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 from fairlead_wire.util.hosts import join_address, split_address
 
@@ -127,18 +128,9 @@ class EndpointBook:
         if self._store is None:
             return None
         try:
-            document = json.loads(read_or_empty(self._store.endpoints_path) or b'{"fleet_id": ""}')
-            if document["fleet_id"] != fleet_id:
-                return None
-            endpoints = KnownEndpoints(
-                parse_saved_endpoints(document["listed"]),
-                next(iter(parse_saved_endpoints([document["last"]] if document["last"] else [])), None),
-                tuple(map(str, document["arguments"])),
-                parse_saved_endpoints(document["spare"]),
-                bool(document["is_overridden"]),
-                parse_saved_endpoints(document.get("holders", ())),
-            )
-        except (OSError, ValueError, KeyError, TypeError) as error:
+            content = read_or_empty(self._store.endpoints_path)
+            saved_fleet_id, saved = decode_endpoints(content) if content else ("", SavedEndpoints())
+        except (OSError, ValueError) as error:
             _log.warning("ignoring the unreadable file %s (%s)", self._store.endpoints_path, type(error).__name__)
             return None
-        return endpoints if endpoints.listed else None
+        return KnownEndpoints(**vars(saved)) if saved.listed and saved_fleet_id == fleet_id else None

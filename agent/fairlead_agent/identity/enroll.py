@@ -18,8 +18,9 @@ from fairlead.agent.v1 import enrollment_pb2
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead_agent.host import disk_errors
 from fairlead_agent.identity.endpoint_book import EndpointBook
-from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_wire.errors import FairleadError, Unreachable
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.protocol.facts import Facts

@@ -5,29 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from fairlead_wire.protocol.agent_files import SavedEndpoints
 from fairlead_wire.protocol.endpoints import Endpoint, remove_duplicates
 from fairlead_wire.util.hosts import join_address, split_address
 
 
 @dataclass(frozen=True)
-class KnownEndpoints:
-    """The controller addresses that an agent knows. The field names are keys of endpoints.json.
-
-    - `listed`: the latest list from the controller.
-    - `last`: the address of the latest session. It remains a fallback, even if it is not listed, until another works.
-    - `arguments`: the `--controller` addresses with which the agent last started.
-    - `spare`: the endpoints for `arguments`, except those that the controller has since removed from its list.
-    - `is_overridden`: whether a user has changed `--controller` since the fleet last moved. This ends once the agent
-      has connected to the new address and that address is listed.
-    - `holders`: the nodes that store the controller's backup, on which a new controller can take over.
-    """
-
-    listed: tuple[Endpoint, ...] = ()
-    last: Endpoint | None = None
-    arguments: tuple[str, ...] = ()
-    spare: tuple[Endpoint, ...] = ()
-    is_overridden: bool = False
-    holders: tuple[Endpoint, ...] = ()
+class KnownEndpoints(SavedEndpoints):
+    """The saved controller addresses, with the rules for updating them."""
 
     @property
     def preferred(self) -> tuple[str, ...]:

@@ -8,8 +8,8 @@ from cryptography import x509
 
 from fairlead_agent.host import disk_errors
 from fairlead_agent.identity.enroll import Enroller
-from fairlead_agent.identity.store import Identity
 from fairlead_wire.errors import FairleadError, Invalid, Unreachable
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.security.identity import hash_public_key
 
 _log = logging.getLogger(__name__)

@@ -28,8 +28,9 @@ from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub
 from fairlead_agent.host import disk_errors
 from fairlead_agent.identity.renewal_limit import DISRUPTIVE_RETRY_SECONDS, RenewalLimit
-from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.machine.renewal import CLOCK_RETRY_SECONDS
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.fleet_trust import check_bundle

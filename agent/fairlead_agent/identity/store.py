@@ -3,65 +3,19 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict
 from pathlib import Path
 
-from cryptography import x509
-
 from fairlead_wire.errors import Refused
-from fairlead_wire.security.channels import Credentials
+from fairlead_wire.protocol.agent_files import ENDPOINTS_FILE, FORMAT, IDENTITY_FILE, Identity, decode_identity
 from fairlead_wire.security.identity import PrivateKey, encode_key_pem, generate_key, load_key
 from fairlead_wire.security.join_token import JoinToken, parse_token
 from fairlead_wire.util.atomic_files import read_or_empty, remove_file, write_private
 from fairlead_wire.util.text_files import decode_text
 
-FORMAT = 1
-ENDPOINTS_FILE = "endpoints.json"
-IDENTITY_FILE = "identity.json"
 ENROLLMENT_KEY_FILE = "enrolment.key"
 RENEWAL_KEY_FILE = "renewal.key"
 TOKEN_FILE = "join"  # noqa: S105
-
-
-@dataclass(frozen=True)
-class Identity:
-    """The node's ID, fleet and TLS credentials.
-
-    `authority` is the fleet's CA certificate, or two of them during a rotation. It, `chain` and `key` are PEM text.
-    `fleet_endpoint` is HOST:PORT. The field names are the keys of identity.json.
-    """
-
-    node_id: str
-    fleet_id: str
-    fleet_endpoint: str
-    authority: str
-    chain: str
-    key: str = field(repr=False)
-
-    @property
-    def credentials(self) -> Credentials:
-        """The mutual TLS credentials for connecting to the controller."""
-        return Credentials(self.fleet_id, self.authority.encode(), self.chain.encode(), self.key.encode())
-
-    @property
-    def certificate(self) -> x509.Certificate:
-        """The node's own certificate, which is the first in the chain."""
-        return x509.load_pem_x509_certificate(self.chain.encode())
-
-    @property
-    def private_key(self) -> PrivateKey:
-        """The parsed private key of the node's certificate."""
-        return load_key(self.key.encode())
-
-    @property
-    def validity(self) -> tuple[float, float]:
-        """The start and end of the certificate's validity, as Unix timestamps."""
-        certificate = self.certificate
-        return certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
-
-    def replace_certificate(self, chain: str, key: PrivateKey) -> Identity:
-        """Return a copy of the identity with a new certificate chain and key."""
-        return replace(self, chain=chain, key=encode_key_pem(key).decode())
 
 
 class IdentityStore:
@@ -81,18 +35,13 @@ class IdentityStore:
         if not content:
             return None
         try:
-            document = json.loads(content)
-            if document.pop("format") != FORMAT:
-                raise ValueError("unsupported identity file format")
-            identity = Identity(**document)
-            _ = identity.certificate, identity.private_key
-        except (ValueError, KeyError, TypeError) as error:
+            return decode_identity(content)
+        except ValueError as error:
             raise Refused(
                 f"Cannot read the node identity file {self._state / IDENTITY_FILE} ({type(error).__name__}).",
                 "Run the agent version that wrote the file, or move the file elsewhere and enroll the server with a "
                 "new join token.",
             ) from None
-        return identity
 
     def save(self, identity: Identity) -> None:
         """Write the identity atomically, readable only by its owner."""

@@ -19,9 +19,9 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 
 from fairlead_agent.effects import Host, HostFailure
-from fairlead_agent.identity.store import Identity
 from fairlead_agent.images.sources import ImageSources
 from fairlead_wire.images.proxy import DROP_IN, DROP_IN_FILE, ENVIRONMENT_FILE, ProxySettings, render_environment_file
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.assignment import FileSpec
 
 CERTS_DIRECTORY = "/etc/docker/certs.d"

@@ -12,7 +12,6 @@ from fairlead.agent.v1 import images_pb2
 from fairlead_agent.components.certificates import check_certificate
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.identity.renewal_limit import DISRUPTIVE_RETRY_SECONDS, RenewalLimit
-from fairlead_agent.identity.store import Identity
 from fairlead_agent.images.seed_container import (
     CA_FILE,
     CLIENT_CERTIFICATE_FILE,
@@ -24,6 +23,7 @@ from fairlead_agent.images.seed_container import (
 )
 from fairlead_agent.machine import renewal
 from fairlead_wire.images.registry_config import build_pull_through_config
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.assignment import CertificateSpec
 from fairlead_wire.protocol.task import compute_digest
 from fairlead_wire.security.identity import build_csr, build_seed_name, encode_key_pem, generate_key

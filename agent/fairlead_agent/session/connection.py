@@ -34,7 +34,6 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.membership import FleetMembership
 from fairlead_agent.identity.renewer import IdentityRenewer
-from fairlead_agent.identity.store import Identity
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.session.failover import ControllerFailover
 from fairlead_agent.session.session import (
@@ -47,6 +46,7 @@ from fairlead_agent.session.session import (
 )
 from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.errors import Denied, FairleadError, Unidentified, Unreachable
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.assignment import RevisionGapError
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason

@@ -105,9 +105,9 @@ def _validate_spec(
                 raise
             print_err(f"{error.message} Validating the spec locally.")
     # Imported late, because most commands do not need these modules.
-    from fairlead_controller.spec import option_schemas, source
+    from fairlead_controller.offline.validation import validate_cluster
 
-    return source.validate_cluster(request, option_schemas.load_option_schemas)
+    return validate_cluster(request)
 
 
 @app.command(epilog=format_examples("fairlead cluster schema > cluster.schema.json"))
@@ -117,9 +117,9 @@ def schema() -> None:
     Editors use the schema for autocompletion, inline documentation and validation. This command does not need a
     controller.
     """
-    from fairlead_controller.spec import schema
+    from fairlead_controller.offline.validation import build_json_schema
 
-    print_out(format_json(schema.build_json_schema()))
+    print_out(format_json(build_json_schema()))
 
 
 @app.command("ls", epilog=format_examples("fairlead cluster ls", "fairlead cluster ls -o json"))

@@ -24,8 +24,9 @@ from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.nodes import add_docker_step
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.lookup import list_nodes
-from fairlead_wire.errors import Exists, FairleadError, Missing
+from fairlead_wire.errors import Exists, FairleadError, Missing, Problem
 from fairlead_wire.images.platforms import normalize_platform
+from fairlead_wire.protocol.command_results import decode_error
 from fairlead_wire.util.atomic_files import write_private
 
 DATA_DIRECTORY = "/var/lib/fairlead-controller/"
@@ -45,6 +46,12 @@ class ControllerCommand:
     def stops_controller(self) -> bool:
         """Whether the controller must not run during the command."""
         return self.arguments[0] in ("restore", "set-address")
+
+    def localize_paths(self, text: str) -> str:
+        """Return a message with the workstation's paths instead of the server's."""
+        for name, path in {**self.inputs, "out": self.output}.items():
+            text = text.replace(f"/transfer/{name}", str(path))
+        return text
 
     def write_inputs(self, stream: IO[bytes]) -> None:
         """Write the input files as a tar archive. Its last member shows that the archive is complete."""
@@ -176,16 +183,31 @@ def _provide_controller(images: ImageSupply, report: ReportStatus) -> str:
 def run_remotely(host: Host, call: Sequence[str], command: ControllerCommand, report: ReportStatus) -> str:
     """Pass a command to a shell function like `administer_controller`, and return its output or raise its error."""
     output = host.change(report, *call, *command.arguments, write_input=command.write_inputs)
-    code, log, content, *_ = f"{output}\n\n".split("\n")
+    code, log, content, result, *_ = f"{output}\n\n\n".split("\n")
     text = base64.b64decode(log).decode(errors="replace").strip()
-    for name, path in {**command.inputs, "out": command.output}.items():
-        text = text.replace(f"/transfer/{name}", str(path))
     if code != "0":
-        message, _, next_step = text.rpartition("Error: ")[2].partition("\n→ ")
-        raise FairleadError(message, next_step)
+        raise _build_command_error(command, code, text, decode_error(base64.b64decode(result)))
     if command.output and content:
         write_private(command.output, base64.b64decode(content))
-    return text
+    return command.localize_paths(text)
+
+
+def _build_command_error(command: ControllerCommand, code: str, log: str, error: FairleadError | None) -> FairleadError:
+    """Return a command's error with its reason code. The output that preceded the error is listed as problems."""
+    if error is None and code == "1" and "Error: " in log:  # controllers before 0.5.0 only print the error
+        log, _, printed = log.rpartition("Error: ")
+        message, _, next_step = printed.partition("\n→ ")
+        error = FairleadError(message, next_step)
+    if error is None:
+        ending = "was killed, possibly because the server ran out of memory" if code == "137" else "failed"
+        error = FairleadError(
+            f"`fairlead-controller {command.arguments[0]}` {ending} (exit code {code}).",
+            "Check the server's memory and Docker's log, and run the command again.",
+        )
+    localize = command.localize_paths
+    printed_lines = (Problem("", localize(line)) for line in log.splitlines() if line)
+    problems = (Problem(localize(problem.where), localize(problem.what)) for problem in error.problems)
+    return FairleadError(localize(error.message), localize(error.next_step), (*printed_lines, *problems), error.reason)
 
 
 def _run_command(plan: Plan, command: ControllerCommand, images: ImageSupply, report: ReportStatus) -> str:

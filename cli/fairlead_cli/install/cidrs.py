@@ -6,7 +6,7 @@ A server that is already in a cluster is omitted, because it has the routes of i
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -15,7 +15,8 @@ from ipaddress import IPv4Network
 from fairlead_cli.bringup.steps import MAX_PARALLEL_STEPS, cancel_on_exit
 from fairlead_cli.install.checks import CIDR_CHECK, Failure
 from fairlead_cli.install.facts import Server
-from fairlead_controller.spec.cidrs import choose_cidrs, list_cidr_problems
+from fairlead_controller.offline.cidrs import choose_cidrs, list_cidr_problems
+from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import Inspection, Route
 from fairlead_wire.protocol.routes import parse_routes
@@ -40,21 +41,24 @@ class UsedNetworks:
         """Return the pod CIDR and the Service CIDR for a new cluster."""
         return choose_cidrs(self.inspections, self.controller, self.avoided)
 
-    def list_failures(self, spec_yaml: str) -> list[Failure]:
+    def list_failures(self, config: ClusterConfig | None) -> list[Failure]:
         """Return the conflicts with a spec's CIDRs that the controller would refuse."""
         errors: dict[int, list[Failure]] = {}
-        for index, is_error, message in list_cidr_problems(spec_yaml, self.inspections, self.controller, self.avoided):
+        for index, is_error, message in self._list_problems(config):
             if is_error:
                 errors.setdefault(index, []).append(Failure(self.servers[index], CIDR_CHECK, message))
         return [failure for failures in errors.values() for failure in failures[:_MAX_FAILURES_PER_SERVER]]
 
-    def list_warnings(self, spec_yaml: str) -> list[str]:
+    def list_warnings(self, config: ClusterConfig | None) -> list[str]:
         """Return the other conflicts. Servers with the same conflict share one warning."""
         names: dict[str, list[str]] = {}
-        for index, is_error, message in list_cidr_problems(spec_yaml, self.inspections, self.controller, self.avoided):
+        for index, is_error, message in self._list_problems(config):
             if not is_error:
                 names.setdefault(message, []).append(self.servers[index].host.name)
         return [f"{', '.join(hosts)}: {message}" for message, hosts in names.items()]
+
+    def _list_problems(self, config: ClusterConfig | None) -> Iterable[tuple[int, bool, str]]:
+        return list_cidr_problems(config, self.inspections, self.controller, self.avoided) if config else ()
 
 
 def read_used_networks(servers: Sequence[Server], controller: str) -> UsedNetworks:

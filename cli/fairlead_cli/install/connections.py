@@ -16,8 +16,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-import yaml
-
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
 from fairlead.client.proxy import host_and_port
 from fairlead_cli.bringup.steps import MAX_PARALLEL_STEPS, cancel_on_exit
@@ -29,11 +27,11 @@ from fairlead_cli.install.facts import Server, ServerFacts
 from fairlead_cli.install.firewalls import Firewalld, Ufw, group_ports, has_port, is_from_pods, is_within
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.network import ADDRESS_CHECK, Network, check_controller_identity, join_network
-from fairlead_cli.install.spec_text import read_setting
 from fairlead_cli.kubeconfig_routes import API_SERVER_PORT
-from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
+from fairlead_cli.lookup import get_cluster, get_config, list_clusters, list_nodes, list_warnings
 from fairlead_cli.render.console import print_err
-from fairlead_controller.spec.traffic import list_new_traffic, list_public_ports
+from fairlead_controller.offline.specs import ClusterConfig
+from fairlead_controller.offline.traffic import list_new_traffic, list_public_ports
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Problem
 from fairlead_wire.protocol.conditions import NODE_FIREWALL
@@ -53,7 +51,7 @@ class Topology:
     """
 
     controller: str
-    spec_yaml: str
+    config: ClusterConfig | None
     controller_ports: Collection[int] = frozenset(CONTROLLER_PORTS)
     user_ports: Sequence[int] = (FLEET_PORT,)
     members: Sequence[nodes_pb2.Node] = ()
@@ -86,22 +84,23 @@ class _Machine:
     takeover_packets: list[Packet] = field(default_factory=list)
 
 
-def read_topology(access: FleetAccess, spec_yaml: str = "", web_port: int | None = None) -> Topology:
-    """Return the existing controller and the cluster. `spec_yaml` describes the cluster, unless that exists."""
+def read_topology(access: FleetAccess, config: ClusterConfig | None = None, web_port: int | None = None) -> Topology:
+    """Return the existing controller and the cluster. `config` describes the cluster, unless that exists."""
     fleet = access.call(lambda client: client.fleet.GetFleet, fleet_pb2.GetFleetRequest()).fleet
     host, fleet_port = host_and_port(fleet.fleet_endpoint)
     endpoints = (fleet.fleet_endpoint, fleet.enrolment_endpoint, access.run(list_fleet_images).registry)
     ports = {host_and_port(endpoint)[1] for endpoint in endpoints if endpoint}
-    topology = Topology(host, spec_yaml, ports, [fleet_port, *filter(None, [web_port])])
+    topology = Topology(host, config, ports, [fleet_port, *filter(None, [web_port])])
     if all(get_short_name(cluster.name) != access.cluster for cluster in access.run(list_clusters)):
         return topology
     cluster = access.run(lambda client: get_cluster(client, access.cluster))
+    warnings = access.run(lambda client: list_warnings(client, cluster))
     return replace(
         topology,
-        spec_yaml=cluster.spec_yaml,
+        config=access.run(lambda client: get_config(client, access.cluster)),
         members=[node for node in access.run(list_nodes) if get_short_name(node.cluster) == access.cluster],
         has_node_firewall=cluster.security.node_firewall,
-        firewall_warnings=[f"{item.reason} {item.cure}" for item in cluster.concerns if item.subject == NODE_FIREWALL],
+        firewall_warnings=[f"{item.reason} {item.cure}" for item in warnings if item.subject == NODE_FIREWALL],
     )
 
 
@@ -152,18 +151,13 @@ def list_control_planes(servers: Sequence[Server], topology: Topology) -> set[st
     members = {get_short_name(node.name): node for node in topology.members}
     current = {name for name, node in members.items() if node.role == "control-plane"}
     new = {server.facts.hostname: server.node_address for server in servers if server.facts.hostname not in members}
-    traffic = list_new_traffic(topology.spec_yaml, new, new, current)
+    traffic = list_new_traffic(topology.config, new, new, current) if topology.config else {}
     return current | {name for name in traffic if any(packet.port == API_SERVER_PORT for packet in traffic[name])}
 
 
 def list_open_ports(topology: Topology, is_control_plane: bool) -> Sequence[tuple[str, str, str]]:
     """Return the protocol, ports and purpose of everything in a cluster that the node firewall leaves open."""
-    spec_yaml = topology.spec_yaml
-    if not topology.has_node_firewall:
-        content = yaml.safe_load(spec_yaml)
-        content["spec"]["network"] = (content["spec"].get("network") or {}) | {"firewall": False}
-        spec_yaml = yaml.safe_dump(content)
-    return list_public_ports(spec_yaml, is_control_plane)
+    return list_public_ports(topology.config, is_control_plane, topology.has_node_firewall) if topology.config else ()
 
 
 def find_blocked_traffic(servers: Sequence[Server], topology: Topology, controller: Server | None) -> list[Failure]:
@@ -215,7 +209,8 @@ def _add_cluster_traffic(listed: Sequence[_Machine], topology: Topology) -> list
     offline = {name for name, node in members.items() if node.state != nodes_pb2.NODE_STATE_REACHABLE}
     control_planes = [name for name, node in members.items() if node.role == "control-plane" and name not in offline]
     addresses = {name: item.address for name, item in machines.items()}
-    for name, packets in list_new_traffic(topology.spec_yaml, addresses, new, control_planes).items():
+    traffic = list_new_traffic(topology.config, addresses, new, control_planes) if topology.config else {}
+    for name, packets in traffic.items():
         _record_packets(machines[name], packets, members.get(name), topology)
     return list(machines.values())
 
@@ -247,10 +242,10 @@ def _record_packets(
 def _list_guarded(packets: Sequence[Packet], topology: Topology, is_control_plane: bool) -> Iterator[Packet]:
     """Yield the packets that a member's node firewall drops if their source is not a member."""
     open_ports = list_open_ports(topology, is_control_plane)
-    trusted = read_setting(topology.spec_yaml, "network", "trustedNetworks")
+    trusted = topology.config.network.trusted_networks if topology.config else None
     for packet in packets:
         is_open = any(packet.protocol in names and has_port(packet, "any", ports) for names, ports, _ in open_ports)
-        is_listed = any(is_within(packet.source, cidr) for cidr in trusted or ())
+        is_listed = any(is_within(packet.source, str(cidr)) for cidr in trusted or ())
         is_trusted = is_private(packet.source) if trusted is None else is_listed
         if not is_open and not is_trusted:
             yield packet

@@ -14,8 +14,8 @@ from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply, create_reporter
-from fairlead_cli.lookup import get_cluster, list_nodes
-from fairlead_controller.spec.disk import compute_reserve_bytes
+from fairlead_cli.lookup import get_config, list_nodes
+from fairlead_controller.offline.disk import compute_reserve_bytes
 from fairlead_wire.display.formatting import format_size, get_short_name
 
 CHECK = "disk-space"
@@ -55,6 +55,6 @@ def _read_reserve_bytes(server: Server, access: FleetAccess, total_bytes: int) -
     """Return the reserve of the server's kubelet, or 0 if the server is in no cluster."""
     for node in access.run(list_nodes):
         if node.id == server.facts.node_id and node.cluster:
-            cluster = access.run(partial(get_cluster, name=get_short_name(node.cluster)))
-            return compute_reserve_bytes(cluster.spec_yaml, node.pool, total_bytes)
+            config = access.run(partial(get_config, name=get_short_name(node.cluster)))
+            return compute_reserve_bytes(config, node.pool, total_bytes)
     return 0

@@ -12,8 +12,8 @@ from fairlead_cli.install.facts import Server
 from fairlead_cli.install.network import Network
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.spec import explain_missing_wireguard
-from fairlead_cli.install.spec_text import read_setting
 from fairlead_cli.render.tables import format_table
+from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_wire.protocol.overlays import WIREGUARD
 
 _SETTING = "`network.encryption: wireguard`"
@@ -46,9 +46,9 @@ def add_network_preview(plan: Plan, network: Network, topology: Topology, web_po
     plan.preview += (f"Warning: {warning}" for warning in warnings)
 
 
-def check_wireguard(servers: Sequence[Server], spec_yaml: str) -> Iterator[Failure]:
+def check_wireguard(servers: Sequence[Server], config: ClusterConfig | None) -> Iterator[Failure]:
     """Check that new nodes can use WireGuard, if the spec requires that."""
-    for server in servers if _is_encrypted(spec_yaml) else ():
+    for server in servers if _is_encrypted(config) else ():
         if server.facts.has_components:
             continue
         if not server.facts.has_wireguard:
@@ -57,8 +57,8 @@ def check_wireguard(servers: Sequence[Server], spec_yaml: str) -> Iterator[Failu
             yield Failure(server, "ports", f"The spec has {_SETTING}, but UDP port {WIREGUARD.port} is in use.")
 
 
-def _is_encrypted(spec_yaml: str) -> bool:
-    return bool(read_setting(spec_yaml, "network", "encryption") == "wireguard")
+def _is_encrypted(config: ClusterConfig | None) -> bool:
+    return config is not None and config.network.encryption == "wireguard"
 
 
 def _list_addresses(servers: Sequence[Server], topology: Topology) -> set[str]:
@@ -67,7 +67,7 @@ def _list_addresses(servers: Sequence[Server], topology: Topology) -> set[str]:
 
 def _summarize(servers: Sequence[Server], topology: Topology) -> str:
     kind = "private" if all(map(is_private, _list_addresses(servers, topology))) else "public"
-    encryption = ", and WireGuard encrypts the pod traffic between them" if _is_encrypted(topology.spec_yaml) else ""
+    encryption = ", and WireGuard encrypts the pod traffic between them" if _is_encrypted(topology.config) else ""
     return f"The nodes use {kind} addresses{encryption}:"
 
 
@@ -95,13 +95,13 @@ def _format_servers(names: Collection[str], servers: Sequence[Server]) -> str:
 
 
 def _list_encryption_warnings(servers: Sequence[Server], topology: Topology) -> Iterator[str]:
-    spec_yaml = topology.spec_yaml
+    config = topology.config
     addresses = _list_addresses(servers, topology)
-    if not spec_yaml or not any(map(is_public, addresses)) or _is_encrypted(spec_yaml):
+    if not config or not any(map(is_public, addresses)) or _is_encrypted(config):
         return
     if len(addresses) == 1 and topology.members:  # a single node has no such traffic, and it is too late to prepare
         return
-    if read_setting(spec_yaml, "network", "plugin") == "none":
+    if config.network.has_custom_cni:
         fix = f"Enable the encryption of your CNI, because {_SETTING} requires flannel."
     elif topology.members:
         fix = f"{_SETTING} cannot be enabled in an existing cluster."

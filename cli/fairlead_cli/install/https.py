@@ -6,13 +6,10 @@ therefore stay unapplied, and an outdated file reverts nothing.
 
 from __future__ import annotations
 
-import re
 import stat
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
-
-import yaml
 
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.source import build_source
@@ -23,12 +20,13 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.plans import WORKSTATION, Plan
-from fairlead_cli.install.spec_text import read_setting, write_setting
+from fairlead_cli.install.spec_text import read_written_value, write_setting
 from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.findings import has_errors
 from fairlead_cli.render.plans import format_plan_changes
 from fairlead_cli.render.rollouts.revisions import list_data_losses
-from fairlead_controller.spec.acme_email import is_email_rejected
+from fairlead_controller.offline.specs import ClusterConfig, parse_spec_text
+from fairlead_controller.offline.validation import is_email_address, list_acme_notes
 from fairlead_wire.errors import Invalid, Problem, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.atomic_files import replace_file
@@ -37,36 +35,29 @@ from fairlead_wire.util.text_files import read_text
 _INGRESS = ("addons", "ingress")
 _ACME = (*_INGRESS, "acme")
 _IMAGE_CHECK = "bundle"
-_MAX_EMAIL_LENGTH = 254
-_EMAIL = re.compile(r"[\w+'=-]+(\.[\w+'=-]+)*@[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", re.ASCII)  # as in the controller
 
 
 def validate_email(email: str) -> None:
     """Raise `Invalid` unless the value of --acme is an email address."""
-    if len(email) > _MAX_EMAIL_LENGTH or not _EMAIL.fullmatch(email):
+    if not is_email_address(email):
         raise Invalid(f"{email!r} is not an email address.", "Set --acme to the contact address for Let's Encrypt.")
 
 
-def require_accepted_email(spec_yaml: str, email: str) -> None:
+def require_accepted_email(config: ClusterConfig, email: str) -> None:
     """Raise `Invalid` if the CA of the spec would reject the value of --acme, as for an address from an example."""
-    if is_email_rejected(spec_yaml):
+    if any(list_acme_notes(config)):
         raise Invalid(
             f"Let's Encrypt rejects the domain of {email}. Nothing was changed.",
             "Set --acme to your own email address.",
         )
 
 
-def has_https(spec_yaml: str) -> bool:
-    """Return whether a spec obtains certificates for its Ingresses."""
-    return bool(read_setting(spec_yaml, *_ACME)) and read_setting(spec_yaml, *_INGRESS, "enabled") is not False
-
-
 def enable_https(spec_yaml: str, acme: object) -> str:
     """Return a spec with `acme`, which is an email address or all settings. A new ingress add-on gets host ports."""
-    ingress = read_setting(spec_yaml, *_INGRESS)
+    ingress = read_written_value(spec_yaml, *_INGRESS)
     if not isinstance(ingress, dict):
         return write_setting(spec_yaml, _INGRESS, {"acme": acme} if ingress else {"hostPorts": True, "acme": acme})
-    if ingress.get("enabled") is False:
+    if ingress.get("enabled", True) is not True:
         spec_yaml = write_setting(spec_yaml, (*_INGRESS, "enabled"), True)
     if isinstance(acme, str) and isinstance(ingress.get("acme"), dict):  # the ACME directory stays
         is_set = ingress["acme"].get("email") == acme
@@ -160,13 +151,13 @@ def build_https_change(access: FleetAccess, path: Path, email: str) -> HttpsChan
     """
     cluster = access.run(lambda client: get_cluster(client, access.cluster))
     file_text = read_text(path, "#") if path.exists() else cluster.spec_yaml
-    current = read_setting(cluster.spec_yaml, *_ACME)
-    if current and not read_setting(file_text, *_ACME):
+    current = read_written_value(cluster.spec_yaml, *_ACME)
+    if current and not read_written_value(file_text, *_ACME):
         file_text = enable_https(file_text, current)
     file_text = enable_https(file_text, email)
-    spec_yaml = enable_https(cluster.spec_yaml, email if current else read_setting(file_text, *_ACME))
+    spec_yaml = enable_https(cluster.spec_yaml, email if current else read_written_value(file_text, *_ACME))
     is_applied = spec_yaml == cluster.spec_yaml and not _has_unfinished_change(cluster, access)
-    if yaml.safe_load(file_text) == yaml.safe_load(spec_yaml):  # only comments differ
+    if parse_spec_text(file_text) == parse_spec_text(spec_yaml):  # only comments or spellings differ
         spec_yaml = file_text
     return HttpsChange(path, file_text, spec_yaml, cluster.revision, is_applied)
 

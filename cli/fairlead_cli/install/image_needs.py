@@ -17,9 +17,10 @@ from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.refill import wait_for_refill
-from fairlead_cli.lookup import get_cluster, list_clusters
+from fairlead_cli.lookup import get_config, list_clusters
 from fairlead_cli.render.console import print_err
-from fairlead_controller.spec.images import list_spec_images
+from fairlead_controller.offline.images import list_spec_images
+from fairlead_controller.offline.specs import ClusterConfig, parse_spec_text
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.facts import parse_version
@@ -36,9 +37,9 @@ def read_fleet_needs(access: FleetAccess) -> ImageNeeds:
         return {}
     needs: dict[str, frozenset[str]] = {}
     for item in access.run(list_clusters):
-        cluster = access.run(partial(get_cluster, name=get_short_name(item.name)))
-        release = cluster.kubernetes_version
-        needs[release] = list_spec_images(cluster.spec_yaml).union(needs.get(release, ()))
+        config = access.run(partial(get_config, name=get_short_name(item.name)))
+        release = config.kubernetes
+        needs[release] = list_spec_images(config).union(needs.get(release, ()))
     if needs:
         return needs
     references = (image.reference.rpartition(":") for image in access.run(list_fleet_images).images)
@@ -55,13 +56,13 @@ def adopt_fleet_kubernetes_release(images: ImageSupply, needs: ImageNeeds) -> Im
     return images
 
 
-def select_missing(images: ImageSupply, spec_yaml: str, access: FleetAccess) -> ImageSupply:
+def select_missing(images: ImageSupply, config: ClusterConfig, access: FleetAccess) -> ImageSupply:
     """Select the images that a spec needs and the fleet does not have. No stored build is replaced."""
     if access.context:
         wait_for_refill(access, lambda status: print_err(f"The controller is {status}…"))
     listing = access.run(list_fleet_images).images if access.context else ()
     stored = {(image.reference, image.platform) for image in listing}
-    needed = replace(images, names=list_spec_images(spec_yaml) | FLEET_IMAGES)
+    needed = replace(images, names=list_spec_images(config) | FLEET_IMAGES)
     missing = (
         name
         for name, reference in needed.list_references().items()
@@ -109,7 +110,7 @@ def plan_missing_images(images: ImageSupply, access: FleetAccess, spec_file: Pat
         checks.require_no_failures([checks.Failure(server, "controller", advice)])
     checks.require_no_failures([*checks.check_existing_controller(server), *check_controller_version(images)])
     access.connect(server, server.facts.controller_fleet)
-    images = select_missing(images, read_text(spec_file, "#"), access)
+    images = select_missing(images, parse_spec_text(read_text(spec_file, "#"), str(spec_file)).spec, access)
     plan = Plan()
     if images.names:
         check_supply(images, access)

@@ -63,6 +63,7 @@ from fairlead_cli.install.workstation import (
 )
 from fairlead_cli.kubeconfig_file import get_default_path
 from fairlead_cli.lookup import list_clusters
+from fairlead_controller.offline.specs import ClusterConfig, parse_spec_text
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
@@ -107,6 +108,7 @@ class Installation:
     _used_networks: UsedNetworks = field(init=False)
     _https: HttpsChange | None = field(init=False)
     _spec_yaml: str = field(init=False)
+    _config: ClusterConfig = field(init=False)
     _topology: Topology = field(init=False)
     _needs_images: bool = field(init=False)
 
@@ -235,8 +237,9 @@ class Installation:
             self._spec_yaml = enable_https(text, self.acme) if self.acme else text
         else:
             self._spec_yaml = self._generate_spec()
+        self._config = parse_spec_text(self._spec_yaml, str(self.spec_file)).spec
         if self.acme:
-            require_accepted_email(self._spec_yaml, self.acme)
+            require_accepted_email(self._config, self.acme)
 
     def _generate_spec(self) -> str:
         if self.acme and not can_serve_ingress(self.servers):
@@ -255,13 +258,13 @@ class Installation:
 
     def _read_topology(self) -> None:
         if self.access.context:
-            self._topology = read_topology(self.access, self._spec_yaml, self.web_port)
+            self._topology = read_topology(self.access, self._config, self.web_port)
         else:
             user_ports = [checks.FLEET_PORT, self.web_port] if self.web_port else [checks.FLEET_PORT]
-            self._topology = Topology(self.address, self._spec_yaml, user_ports=user_ports, is_new_fleet=True)
+            self._topology = Topology(self.address, self._config, user_ports=user_ports, is_new_fleet=True)
 
     def _choose_images(self) -> None:
-        self.images = select_missing(self.images, self._spec_yaml, self.access)
+        self.images = select_missing(self.images, self._config, self.access)
         applies_spec = not self._https.is_applied if self._https else not self._has_cluster
         self._needs_images = applies_spec and bool(self.images.names)
 
@@ -275,8 +278,8 @@ class Installation:
             *self._list_image_failures(),
         ]
         self._require_writable_spec_file()
-        failures += check_wireguard(self.servers, self._topology.spec_yaml)
-        failures += self._used_networks.list_failures(self._topology.spec_yaml)
+        failures += check_wireguard(self.servers, self._topology.config)
+        failures += self._used_networks.list_failures(self._topology.config)
         checks.require_no_failures(failures, self.access.skipped_checks)
 
     def _list_fleet_failures(self) -> Iterator[checks.Failure]:
@@ -334,8 +337,8 @@ class Installation:
     def _add_network_preview(self) -> None:
         topology = self._topology
         if self._https and not self._https.is_applied:  # the apply also enables the node firewall of an older cluster
-            topology = replace(topology, spec_yaml=self._spec_yaml, has_node_firewall=True, firewall_warnings=())
-        remarks = [*self._network.remarks, *self._used_networks.list_warnings(topology.spec_yaml)]
+            topology = replace(topology, config=self._config, has_node_firewall=True, firewall_warnings=())
+        remarks = [*self._network.remarks, *self._used_networks.list_warnings(topology.config)]
         add_network_preview(self.plan, replace(self._network, remarks=remarks), topology, self.web_port)
 
     def _add_docker_steps(self) -> list[str]:

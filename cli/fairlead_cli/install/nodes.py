@@ -26,6 +26,7 @@ from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.install.replacement import RolledBack, set_agent_controller
 from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
+from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
@@ -223,11 +224,11 @@ def plan_node_add(
     has_cluster = _choose_cluster(access)
     platforms = list_agent_platforms(access) or SUPPORTED_PLATFORMS  # the servers may already have the image
     topology = read_topology(access)
-    _check_new_nodes(servers, access, platforms, topology.spec_yaml)
+    _check_new_nodes(servers, access, platforms, topology.config)
     network = find_network(servers, access, addresses)
     servers = network.servers
     used = read_used_networks(servers, network.controller)
-    checks.require_no_failures(used.list_failures(topology.spec_yaml), access.skipped_checks)
+    checks.require_no_failures(used.list_failures(topology.config), access.skipped_checks)
     checks.require_no_failures(check_connections(network, topology, access.skipped_checks), access.skipped_checks)
 
     plan = Plan(result={"cluster": access.cluster, "nodes": [server.facts.hostname for server in servers]})
@@ -253,7 +254,7 @@ def _choose_cluster(access: FleetAccess) -> bool:
 
 
 def _check_new_nodes(
-    servers: Sequence[Server], access: FleetAccess, platforms: Collection[str], spec_yaml: str
+    servers: Sequence[Server], access: FleetAccess, platforms: Collection[str], config: ClusterConfig | None
 ) -> None:
     failures = [failure for server in servers for failure in checks.check_system(server, platforms)]
     if foreign := list(checks.check_fleet(servers, access.get_context().fleet_id)):
@@ -261,7 +262,7 @@ def _check_new_nodes(
     else:
         failures += checks.check_names(servers, read_node_ids(access))
     failures += checks.check_nodes(servers, 0)
-    failures += check_wireguard(servers, spec_yaml)
+    failures += check_wireguard(servers, config)
     checks.require_no_failures(failures, access.skipped_checks)
 
 

@@ -9,10 +9,9 @@ from pathlib import Path
 from fairlead.api.v1 import backups_pb2, people_pb2, sso_pb2, web_pb2
 from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
-from fairlead_cli.install.https import has_https
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.install.spec_text import read_setting
-from fairlead_cli.lookup import get_cluster
+from fairlead_cli.lookup import get_config
+from fairlead_controller.offline.specs import ClusterConfig, get_acme_settings, list_new_cluster_addons
 
 _S3_OPTIONS = "s3://BUCKET/fairlead --endpoint https://S3_HOST --credentials-file FILE --include-images"
 
@@ -32,11 +31,11 @@ def _list_tasks(access: FleetAccess, spec_file: Path, has_web_port: bool) -> Ite
     backups = access.call(lambda client: client.backups.GetBackupSettings, backups_pb2.GetBackupSettingsRequest())
     if not backups.settings.HasField("s3"):
         yield "backups", "Store backups off-site", f"{program} backup set-s3 {_S3_OPTIONS}"
-    spec_yaml = access.run(lambda client: get_cluster(client, access.cluster)).spec_yaml
-    if _needs_volume_backups(spec_yaml):
+    config = access.run(lambda client: get_config(client, access.cluster))
+    if _needs_volume_backups(config):
         title = f"Back up volumes, which are lost with their server. Add `backups: {{volumes: true}}` to {spec_file}"
         yield "volumes", title, f"{program} apply -f {shlex.quote(str(spec_file))}"
-    if not has_https(spec_yaml):
+    if get_acme_settings(config) is None:
         install = shlex.join(word for word in shlex.split(access.retry_command) if word not in ("-y", "--yes"))
         yield "https", "Get HTTPS certificates for Ingresses from Let's Encrypt", f"{install} --acme EMAIL"
     sessions = access.call(lambda client: client.web.ListWebSessions, web_pb2.ListWebSessionsRequest()).sessions
@@ -50,12 +49,10 @@ def _list_tasks(access: FleetAccess, spec_file: Path, has_web_port: bool) -> Ite
         )
 
 
-def _needs_volume_backups(spec_yaml: str) -> bool:
+def _needs_volume_backups(config: ClusterConfig) -> bool:
     """Return whether a cluster can have volumes, and its spec neither enables nor declines their backups."""
-    has_local_storage = read_setting(spec_yaml, "addons", "localStorage") is not False  # a default add-on
-    has_shared_storage = bool(read_setting(spec_yaml, "addons", "sharedStorage"))
-    is_decided = read_setting(spec_yaml, "backups", "volumes") is not None
-    return (has_local_storage or has_shared_storage) and not is_decided
+    has_storage = not list_new_cluster_addons(config).isdisjoint(("localStorage", "sharedStorage"))
+    return has_storage and (config.backups is None or config.backups.volumes is None)
 
 
 def _has_second_admin(access: FleetAccess) -> bool:

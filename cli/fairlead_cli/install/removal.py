@@ -11,8 +11,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
-import yaml
-
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, snapshots_pb2
 from fairlead_cli import contexts
 from fairlead_cli.bringup.fleet import finish_operation
@@ -25,7 +23,8 @@ from fairlead_cli.install.reset import NO_STATE, add_reset_check, add_reset_step
 from fairlead_cli.install.workstation import save_encryption_key
 from fairlead_cli.kubeconfig_file import get_default_path, read_kubeconfig, remove_plugin_entries
 from fairlead_cli.kubeconfig_issuing import write_kubeconfig
-from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
+from fairlead_cli.lookup import get_config, list_clusters, list_nodes
+from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid, Missing, Problem, Refused, Unreachable
 
@@ -148,8 +147,9 @@ def _add_fleet_steps(
     access.require_confirmed_fleet()
     nodes = access.run(list_nodes)
     _require_all_nodes(servers, nodes)
-    clusters = [access.run(partial(get_cluster, name=get_short_name(item.name))) for item in access.run(list_clusters)]
-    by_cluster = {cluster.name: _list_volume_directories(cluster.spec_yaml) for cluster in clusters}
+    clusters = access.run(list_clusters)
+    configs = {item.name: access.run(partial(get_config, name=get_short_name(item.name))) for item in clusters}
+    by_cluster = {name: list_volume_directories(config) for name, config in configs.items()}
     directories = {node.id: by_cluster.get(node.cluster, []) for node in nodes}
     needs_backup = bool(clusters) and not destroy_data
 
@@ -200,9 +200,10 @@ def _require_all_nodes(servers: Sequence[Server], nodes: Sequence[nodes_pb2.Node
         )
 
 
-def _list_volume_directories(spec_yaml: str) -> list[str]:
-    storage = (yaml.safe_load(spec_yaml)["spec"].get("addons") or {}).get("localStorage")
-    return [str(storage["path"])] if isinstance(storage, dict) and storage.get("path") else []
+def list_volume_directories(config: ClusterConfig) -> list[str]:
+    """Return the directory of a cluster's local volumes, if its spec has settings for them."""
+    storage = config.addons.local_storage
+    return [storage.path] if storage else []
 
 
 def _back_up(

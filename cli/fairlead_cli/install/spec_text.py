@@ -1,4 +1,4 @@
-"""Reads and changes one setting in the text of a spec. All other text, including comments, is kept. No I/O."""
+"""Changes one setting in the text of a spec. All other text, including comments, is kept. No I/O."""
 
 from __future__ import annotations
 
@@ -11,32 +11,40 @@ from typing import Any
 import yaml
 
 from fairlead_wire.errors import Invalid
+from fairlead_wire.kubernetes.spec_yaml import SpecDocument, load_spec_document
 
-_YAML_ERRORS = (yaml.YAMLError, ValueError, RecursionError)
 
+def read_written_value(text: str, *keys: str) -> Any:
+    """Return the value at a path below `spec` in the form that the user chose, or None if it is not set.
 
-def read_setting(text: str, *keys: str) -> Any:
-    """Return the value at a path below `spec`, or None if it is not set or the text is invalid."""
-    with suppress(*_YAML_ERRORS, LookupError, TypeError):
-        value = yaml.safe_load(text)["spec"]
-        for key in keys:
-            value = value[key]
-        return value
-    return None
+    This is only for an edit that keeps a shorthand. Decisions use the parsed spec. Each key must be one word,
+    so that it has only one spelling.
+    """
+    value = _load_document(text).content
+    for key in ("spec", *keys):
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
 
 
 def write_setting(text: str, keys: Sequence[str], value: object) -> str:
     """Return the text with a value at a path below `spec`. Raises `Invalid` if that would change anything else."""
     path = ("spec", *keys)
-    with suppress(*_YAML_ERRORS):
-        root = yaml.compose(text, yaml.SafeLoader)
-        edited = _edit_mapping(text, root, path, value) if root else text
-        if yaml.safe_load(edited) == _replace_value(yaml.safe_load(text), path, value):
+    document = _load_document(text)
+    edited = _edit_mapping(document.text, document.root, path, value) if document.root else text
+    with suppress(yaml.YAMLError):
+        if load_spec_document(edited).content == _replace_value(document.content, path, value):
             return edited
     raise Invalid(
-        f"Cannot set {'.'.join(path)} without changing other settings, for example because of a YAML anchor.",
+        f"Cannot set {'.'.join(path)} without changing other settings.",
         f"Set it to {format_value(value)} in the spec, apply the spec, and run the command again.",
     )
+
+
+def _load_document(text: str) -> SpecDocument:
+    try:
+        return load_spec_document(text)
+    except yaml.YAMLError:
+        raise Invalid("The spec is not valid YAML.", "Run `fairlead cluster validate` to see the error.") from None
 
 
 def format_value(value: object) -> str:

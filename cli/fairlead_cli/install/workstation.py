@@ -32,7 +32,6 @@ from fairlead_cli.install.addresses import list_outside_names
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply, create_reporter
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.install.spec_text import read_setting
 from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
     assemble_kubeconfig,
@@ -54,7 +53,7 @@ from fairlead_cli.kubeconfig_routes import (
     set_working_routes,
 )
 from fairlead_cli.kubernetes_access import AccessRequest
-from fairlead_cli.lookup import get_cluster, list_nodes
+from fairlead_cli.lookup import get_cluster, get_config, list_nodes
 from fairlead_cli.recovery_files import get_kubeconfig_path, get_recovery_directory
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Refused
@@ -236,9 +235,8 @@ def _read_emergency_servers(access: FleetAccess) -> dict[str, dict[str, Any]]:
 def _add_endpoint_note(plan: Plan, access: FleetAccess) -> None:
     """Report that the kubeconfigs bypass the load balancer or virtual IP of the spec."""
     cluster = access.run(lambda client: get_cluster(client, access.cluster))
-    is_shared = read_setting(cluster.spec_yaml, "endpoint") or read_setting(
-        cluster.spec_yaml, "controlPlane", "address"
-    )
+    config = access.run(lambda client: get_config(client, access.cluster))
+    is_shared = config.endpoint or config.control_plane.address
     default = _read_emergency_servers(access).get(f"fairlead-{access.cluster}", {})
     if is_shared and "tls-server-name" in default:
         plan.notes.append(describe_detour(cluster.endpoint, default["server"]))

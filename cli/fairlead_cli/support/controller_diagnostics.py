@@ -7,8 +7,6 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from importlib.metadata import version
 
-import yaml
-
 from fairlead.api.v1 import clusters_pb2, events_pb2, fleet_pb2, images_pb2, nodes_pb2, operations_pb2, registries_pb2
 from fairlead_cli import request_id
 from fairlead_cli.client import Client, NoController
@@ -17,7 +15,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.support.diagnostics import Diagnostics
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Missing, Unidentified
-from fairlead_wire.util.text_files import normalize_invisible
+from fairlead_wire.kubernetes.spec_yaml import load_spec_document
 
 LIST_TIMEOUT_SECONDS = 60.0
 MAX_EVENTS = 1000
@@ -103,7 +101,7 @@ def _collect_cluster(cluster: clusters_pb2.Cluster, diagnostics: Diagnostics) ->
         )
     with diagnostics.record_failure(f"{cluster.name}.yaml"):
         # Store the parsed spec, so that secrets are recognized by their keys in any notation and comments are dropped.
-        diagnostics.documents[f"{cluster.name}.yaml"] = yaml.safe_load(normalize_invisible(document.pop("spec_yaml")))
+        diagnostics.documents[f"{cluster.name}.yaml"] = load_spec_document(document.pop("spec_yaml")).content
 
 
 def prioritize_nodes(

@@ -29,14 +29,13 @@ from fairlead_controller.dispatch.agent_updates import AgentEvent, ObservationCh
 from fairlead_controller.dispatch.batches import is_outage
 from fairlead_controller.dispatch.returning_nodes import ReturningNodes
 from fairlead_controller.fleet_state.events import CauseTracker
-from fairlead_controller.model.invalidation import can_discard_on_retry
+from fairlead_controller.model.invalidation import Identity, drop_void_observations
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.protocol.assignment import Observation, Subject
 
 _log = structlog.get_logger(__name__)
 
-Identity = tuple[Subject, str]
 
 BATCH_DELAY_SECONDS = 0.05
 MAX_BATCH_UPDATES = 2000
@@ -148,7 +147,7 @@ class ObservationCache:
         The items have no observation until the agent reports them again. Updates that arrived after the round read the
         state are kept.
         """
-        self._written[node_id] = MappingProxyType(_drop_void_observations(self.get_for_node(node_id), identities))
+        self._written[node_id] = MappingProxyType(drop_void_observations(self.get_for_node(node_id), identities))
 
     async def flush(self) -> None:
         """Write the updates that are pending now to the database, and wake the affected clusters.
@@ -305,14 +304,3 @@ def _read_observations(repositories: Repositories) -> dict[str, Mapping[Identity
                 {_share_identity(item.identity): item for item in observations if item.subject is not Subject.ACTION}
             )
     return by_node
-
-
-def _drop_void_observations(
-    observations: Mapping[Identity, Observation], identities: frozenset[Identity]
-) -> dict[Identity, Observation]:
-    """Return a node's status reports without those that running the items in `identities` again makes outdated."""
-    return {
-        identity: observation
-        for identity, observation in observations.items()
-        if identity not in identities or not can_discard_on_retry(observation)
-    }

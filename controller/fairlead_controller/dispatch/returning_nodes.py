@@ -61,10 +61,4 @@ class ReturningNodes:
 
 
 def _list_healthy_components(stored: NodeObservations) -> set[str]:
-    """Return the components that were healthy. A removed component keeps its last report, so it is omitted."""
-    healthy = (item for item in stored.values() if item.subject is Subject.TASK and item.state is TaskState.HEALTHY)
-    return {item.name for item in healthy if not _was_removed(item, stored.get((Subject.REMOVAL, item.name)))}
-
-
-def _was_removed(task: Observation, removal: Observation | None) -> bool:
-    return removal is not None and removal.observed_ms >= task.observed_ms
+    return {item.name for item in stored.values() if item.subject is Subject.TASK and item.state is TaskState.HEALTHY}

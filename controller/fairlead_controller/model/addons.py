@@ -68,3 +68,9 @@ def get_enabled_addons(cluster: Cluster) -> frozenset[str]:
     if cluster.spec.spec.network.has_custom_cni:
         switches |= {CLUSTER_DNS: True, NETWORK_POLICIES: False}
     return frozenset(name for name, is_on in switches.items() if is_on)
+
+
+def list_new_cluster_addons(spec: ClusterConfig) -> set[str]:
+    """Return the names of the add-ons that a new cluster with this spec has."""
+    switches = dict.fromkeys(DEFAULT_ADDONS, True) | read_addon_switches(spec)
+    return {name for name, is_enabled in switches.items() if is_enabled}

@@ -36,6 +36,7 @@ from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.fleet_state.events import CauseTracker
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki, ClusterState
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.invalidation import Identity
 from fairlead_controller.model.node import Fleet, Node
 from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.pki.cluster import read_cluster_pki
@@ -59,7 +60,6 @@ from fairlead_controller.reconcile.prefetch import ImagePrefetcher
 from fairlead_controller.reconcile.rate_limit import RoundRateLimiter
 from fairlead_controller.reconcile.recovery import read_recovered_fleet
 from fairlead_controller.reconcile.restored_objects import RestoreInspector
-from fairlead_controller.reconcile.retries import Identity
 from fairlead_controller.reconcile.round import RoundPlan, compute_round_progress, plan_round
 from fairlead_controller.reconcile.round_storage import OutdatedError, RoundResult, write_round
 from fairlead_controller.store.port import Repositories, Store

@@ -6,15 +6,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import ClusterState, NodeObservations
-from fairlead_controller.model.invalidation import can_discard_on_retry
+from fairlead_controller.model.invalidation import Identity, drop_void_observations
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.plan.rollout.schedule import StateChanges
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.protocol.task import TaskState
-
-Identity = tuple[Subject, str]
 
 
 def retry_failed_subjects(
@@ -77,12 +75,8 @@ def discard_observations(
     forgotten: dict[str, frozenset[Identity]] = {}
     for node_id, identities in (pair for subjects in subject_maps for pair in subjects.items()):
         forgotten[node_id] = forgotten.get(node_id, frozenset()) | identities
-        observations = repositories.observations.list_for_node(node_id)
-        remaining = [
-            observation
-            for observation in observations
-            if observation.identity not in identities or not can_discard_on_retry(observation)
-        ]
+        stored = {item.identity: item for item in repositories.observations.list_for_node(node_id)}
+        remaining = list(drop_void_observations(stored, identities).values())
         repositories.observations.clear(node_id)
         repositories.observations.put(node_id, remaining)
     return forgotten

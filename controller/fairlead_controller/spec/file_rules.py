@@ -15,9 +15,10 @@ from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.desired.user_files import COMPONENTS_WITH_FILES
 from fairlead_controller.plan.validation.file_options import explain_unreadable_path
-from fairlead_controller.spec.line_numbers import UnsupportedYamlError, load_yaml_with_lines
+from fairlead_controller.spec.line_numbers import load_yaml_with_lines
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.manifest_paths import MAX_SPEC_LENGTH, is_under
+from fairlead_wire.kubernetes.spec_yaml import UnsupportedYamlError
 from fairlead_wire.protocol.component_files import get_files_directory
 from fairlead_wire.util.text_files import normalize_invisible
 
@@ -104,7 +105,7 @@ def _check_apiserver_file(config: ClusterConfig, name: str, text: str) -> Iterat
         return
     try:
         # The API server reads only the first document.
-        document, _ = load_yaml_with_lines(_get_first_document(text), name)
+        document = load_component_file(text, name)
     except UnsupportedYamlError:
         return  # only the API server can decide
     except yaml.YAMLError as error:
@@ -117,6 +118,11 @@ def _check_apiserver_file(config: ClusterConfig, name: str, text: str) -> Iterat
         yield from _check_anonymous_access(document.get("anonymous"))
     elif flag == "admission-control-config-file":
         yield from _check_plugin_paths(config.components[APISERVER], document.get("plugins"))
+
+
+def load_component_file(text: str, name: str) -> Any:
+    """Parse a component's configuration file, of which Kubernetes reads only the first document."""
+    return load_yaml_with_lines(_get_first_document(text), name)[0]
 
 
 def _get_first_document(text: str) -> str:

@@ -5,26 +5,27 @@ from __future__ import annotations
 import json
 from typing import Any
 
-import yaml
-
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.spec.line_numbers import load_yaml_with_lines
+from fairlead_controller.spec.parse import parse_fields
+from fairlead_wire.errors import Invalid
 
 
-def find_inherited_protections(spec: Any, config: ClusterConfig) -> dict[str, Any]:
-    """Return the sections that a YAML spec needs for the protections that its revision kept from an earlier one.
+def find_inherited_protections(spec_yaml: str, config: ClusterConfig) -> dict[tuple[str, ...], Any]:
+    """Return the protections that a revision kept from an earlier one, by their path below `spec`.
 
     A new cluster has no earlier revision, so it would lose them.
     """
-    sections: dict[str, Any] = {}
-    if config.security is not None and spec.get("security") is None:
-        sections["security"] = config.security.model_dump(mode="json", by_alias=True, exclude_defaults=True)
-    addons = spec.get("addons") or {}
-    sets_policies = any(addons.get(key) is not None for key in ("networkPolicies", "network_policies"))
-    if config.addons.network_policies is not None and not sets_policies:
-        sections["addons"] = {**addons, "networkPolicies": config.addons.network_policies.enabled}
-    return sections
+    try:
+        submitted = parse_fields(spec_yaml, "cluster.yaml").spec
+    except Invalid:  # An earlier version accepted this YAML. Naming too many protections loses none.
+        submitted = ClusterConfig(kubernetes=config.kubernetes)
+    settings: dict[tuple[str, ...], Any] = {}
+    if config.security is not None and submitted.security is None:
+        settings[("security",)] = config.security.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+    if config.addons.network_policies is not None and submitted.addons.network_policies is None:
+        settings["addons", "networkPolicies"] = config.addons.network_policies.enabled
+    return settings
 
 
 def list_inherited_settings(cluster: Cluster, spec_yaml: str) -> list[str]:
@@ -34,15 +35,5 @@ def list_inherited_settings(cluster: Cluster, spec_yaml: str) -> list[str]:
     may_inherit_policies = config.addons.network_policies is not None and not cluster.born_with_addons
     if not may_inherit_security and not may_inherit_policies:
         return []
-    try:
-        document, _ = load_yaml_with_lines(spec_yaml, "cluster.yaml")
-        spec = document["spec"]
-    except (yaml.YAMLError, TypeError):  # The status of a cluster must not depend on YAML from an earlier version.
-        return []
-    sections = find_inherited_protections(spec, config)
-    settings = []
-    if "security" in sections:
-        settings.append(f"spec.security: {json.dumps(sections['security'])}")
-    if "addons" in sections:
-        settings.append(f"spec.addons.networkPolicies: {json.dumps(sections['addons']['networkPolicies'])}")
-    return settings
+    inherited = find_inherited_protections(spec_yaml, config)
+    return [f"spec.{'.'.join(path)}: {json.dumps(value)}" for path, value in inherited.items()]

@@ -8,42 +8,8 @@ from typing import Any
 import yaml
 
 from fairlead_wire.errors import Problem
-from fairlead_wire.kubernetes.manifest_paths import MAX_SPEC_LENGTH
+from fairlead_wire.kubernetes.spec_yaml import format_excerpt, load_spec_document
 from fairlead_wire.util.storable_text import clean_text, describe_unstorable
-from fairlead_wire.util.text_files import normalize_invisible
-
-MAX_VALUES = 50_000
-MAX_DEPTH = 40
-_MAX_EXCERPT_LENGTH = 40
-_STRING_TAG = "tag:yaml.org,2002:str"
-
-
-class UnsupportedYamlError(yaml.YAMLError):
-    """The YAML is invalid or unsupported at `line`, which is counted from 1."""
-
-    def __init__(self, line: int, message: str) -> None:
-        super().__init__(f"line {line}: {message}")
-        self.line = line
-        self.message = message
-
-
-class _Loader(yaml.SafeLoader):
-    """A YAML loader that reads every key as a string, including `yes` and `010`."""
-
-    def flatten_mapping(self, node: yaml.MappingNode) -> None:
-        super().flatten_mapping(node)
-        for key, _ in node.value:
-            if isinstance(key, yaml.ScalarNode):
-                key.tag = _STRING_TAG
-
-    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
-        try:
-            return super().construct_object(node, deep)
-        except ValueError:  # an impossible date, or a number with thousands of digits
-            raise UnsupportedYamlError(
-                node.start_mark.line + 1,
-                f"YAML reads {_format_excerpt(node.value)} as an invalid date or number. Put it in quotes.",
-            ) from None
 
 
 class LineIndex:
@@ -74,7 +40,7 @@ class LineIndex:
         if node is None:
             return ""
         scalar = isinstance(node, yaml.ScalarNode)
-        return _format_excerpt(node.value if scalar else self._text[node.start_mark.index : node.end_mark.index])
+        return format_excerpt(node.value if scalar else self._text[node.start_mark.index : node.end_mark.index])
 
     def list_duplicate_keys(self) -> list[Problem]:
         """Return a problem for each repeated key, of which YAML would silently use the last."""
@@ -120,44 +86,6 @@ class LineIndex:
 
 
 def load_yaml_with_lines(text: str, file_name: str) -> tuple[Any, LineIndex]:
-    """Parse a YAML document and return its content and line index.
-
-    Raises `yaml.YAMLError` for invalid YAML or several documents, and `UnsupportedYamlError` for YAML that a spec
-    cannot use.
-    """
-    if len(text) > MAX_SPEC_LENGTH:
-        raise UnsupportedYamlError(1, f"the spec has {len(text)} characters. The limit is {MAX_SPEC_LENGTH}.")
-    text = normalize_invisible(text)
-    _check_complexity(text)
-    loader = _Loader(text)
-    try:
-        root = loader.get_single_node()
-        content = loader.construct_document(root) if root is not None else None
-    finally:
-        loader.dispose()
-    return content, LineIndex(root, file_name, text)
-
-
-def _format_excerpt(text: str) -> str:
-    """Return the first line of a text, truncated for use in a message."""
-    line, _, more = text.strip().partition("\n")
-    return f"{line[:_MAX_EXCERPT_LENGTH]}..." if more or len(line) > _MAX_EXCERPT_LENGTH else line
-
-
-def _check_complexity(text: str) -> None:
-    """Reject aliases and oversized documents before any value is built.
-
-    A few nested aliases can expand to billions of values, or refer to themselves.
-    """
-    depth = 0
-    for count, event in enumerate(yaml.parse(text, yaml.SafeLoader)):
-        line = event.start_mark.line + 1 if event.start_mark else 1
-        depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
-        if isinstance(event, yaml.AliasEvent):
-            raise UnsupportedYamlError(
-                line, "YAML aliases are not supported in a spec. Replace the alias with its value."
-            )
-        if count > MAX_VALUES:
-            raise UnsupportedYamlError(line, f"the spec has more than {MAX_VALUES} keys and values. Reduce its size.")
-        if depth > MAX_DEPTH:
-            raise UnsupportedYamlError(line, "the YAML is nested too deeply. Check that the file is a cluster spec.")
+    """Return the content of a YAML document and its line index. Raises the errors of `load_spec_document`."""
+    document = load_spec_document(text)
+    return document.content, LineIndex(document.root, file_name, document.text)

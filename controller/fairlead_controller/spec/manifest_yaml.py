@@ -10,8 +10,8 @@ from typing import Any
 
 import yaml
 
-from fairlead_controller.spec.line_numbers import UnsupportedYamlError
 from fairlead_controller.spec.yaml_numbers import parse_number
+from fairlead_wire.kubernetes.spec_yaml import UnsupportedYamlError
 
 _TAG = "tag:yaml.org,2002:"
 _NUMBER_TAGS = (f"{_TAG}int", f"{_TAG}float")

@@ -20,7 +20,6 @@ from fairlead_controller.plan.k8s_objects import (
     is_namespaced,
     to_object_spec,
 )
-from fairlead_controller.spec.line_numbers import UnsupportedYamlError
 from fairlead_controller.spec.manifest_cleanup import normalize_object
 from fairlead_controller.spec.manifest_notes import ManifestNotes, add_notes_between_objects
 from fairlead_controller.spec.manifest_size import MAX_OBJECTS, find_size_problem
@@ -32,6 +31,7 @@ from fairlead_wire.kubernetes.manifest_hooks import find_skip_reason
 from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_group_and_kind, get_map
 from fairlead_wire.kubernetes.prune_rules import PRUNE, resembles_prune_key
+from fairlead_wire.kubernetes.spec_yaml import UnsupportedYamlError
 from fairlead_wire.protocol.task import to_canonical_json
 from fairlead_wire.reasons import Reason
 

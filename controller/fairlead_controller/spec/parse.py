@@ -16,11 +16,12 @@ from fairlead_controller.plan.desired.rendering import deep_merge
 from fairlead_controller.plan.validation import component_options, file_options, zone_text
 from fairlead_controller.spec import file_rules, pool_rules
 from fairlead_controller.spec.error_messages import explain_validation_error, find_unknown_keys
-from fairlead_controller.spec.line_numbers import LineIndex, UnsupportedYamlError, load_yaml_with_lines
+from fairlead_controller.spec.line_numbers import LineIndex, load_yaml_with_lines
 from fairlead_controller.spec.rules import find_problems as cross_field_problems
 from fairlead_controller.spec.rules import find_zone_record_problems
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
+from fairlead_wire.kubernetes.spec_yaml import UnsupportedYamlError
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.storable_text import clean_text, describe_unstorable
 
@@ -39,6 +40,22 @@ def parse_spec(
     `files` maps the paths in the spec to their content. If `accepted` is set, component options and zone records are
     not validated.
     """
+    content, lines = _load_content(spec_yaml, files, file_name)
+    return _validate_content(content, files, lines, file_name, None if accepted else schema_lookup)
+
+
+def parse_fields(spec_yaml: str, file_name: str) -> ClusterSpec:
+    """Parse a spec without its files and without the rules that span several fields, or raise `Invalid`."""
+    content, lines = _load_content(spec_yaml, {}, file_name)
+    try:
+        return ClusterSpec.model_validate(content)
+    except ValidationError as error:
+        problems = _convert_validation_error(error, content, lines)
+        raise _build_invalid_error(file_name, lines.sort_by_line(problems)) from None
+
+
+def _load_content(spec_yaml: str, files: Mapping[str, str], file_name: str) -> tuple[Any, LineIndex]:
+    """Return the top-level mapping of a spec with its line numbers, or raise `Invalid`."""
     try:
         content, lines = load_yaml_with_lines(spec_yaml, file_name)
     except UnsupportedYamlError as error:
@@ -53,7 +70,7 @@ def parse_spec(
     ]
     if problems:
         raise _build_invalid_error(file_name, problems)
-    return _validate_content(content, files, lines, file_name, None if accepted else schema_lookup)
+    return content, lines
 
 
 def normalize_zone_files(spec: ClusterSpec, files: Mapping[str, str]) -> dict[str, str]:

@@ -80,16 +80,6 @@ def read_source(message: clusters_pb2.ClusterSource, schema_lookup: SchemaLookup
     return SpecSource(message.spec_yaml, spec, files, file_name, notes)
 
 
-def validate_cluster(
-    request: clusters_pb2.ValidateClusterRequest, schema_lookup: SchemaLookup
-) -> clusters_pb2.ValidateClusterResponse:
-    """Validate a spec and return the cluster's name and the spec with all defaults.
-
-    Raises `Invalid` with all problems.
-    """
-    return describe_source(read_source(request.source, schema_lookup))
-
-
 def describe_source(source: SpecSource) -> clusters_pb2.ValidateClusterResponse:
     """Return the validation response for a spec: its name, its YAML with all defaults, and its notes."""
     effective = yaml.safe_dump(source.spec.model_dump(mode="json", by_alias=True), sort_keys=False)

@@ -21,8 +21,9 @@ from fairlead_wire.kubernetes.manifest_paths import (
     check_total_size,
     join_manifest_path,
 )
+from fairlead_wire.kubernetes.spec_yaml import load_spec_document
 from fairlead_wire.reasons import Reason
-from fairlead_wire.util.text_files import decode_text, normalize_invisible, read_text
+from fairlead_wire.util.text_files import decode_text, read_text
 
 MANIFESTS = (".yaml", ".yml", ".json")
 
@@ -41,8 +42,8 @@ def build_source(text: str, file: str | Path) -> clusters_pb2.ClusterSource:
     """Return what `read_source` would return if `file` contained `text`. The file need not exist."""
     directory = Path() if file == "-" else Path(file).parent
     try:
-        content = yaml.safe_load(normalize_invisible(text))
-    except (yaml.YAMLError, ValueError, RecursionError):  # the controller reports this with a line number
+        content = load_spec_document(text).content
+    except yaml.YAMLError:  # the controller reports this with a line number
         content = None
     files = _read_referenced_files(content, directory)
     files |= render_charts(content, directory, files.values())

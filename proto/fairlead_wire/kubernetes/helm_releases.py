@@ -22,7 +22,6 @@ from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.protocol.task import to_canonical_json
 
-KIND = HelmTarget.kind
 CHARTS = "charts"
 """The `OWNER` value of the pseudo-objects."""
 CHART_FILE_PREFIX, RELEASE_FILE_PREFIX = "chart:", "release:"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from fairlead_wire.util.hosts import is_address, split_address
@@ -46,13 +46,6 @@ def select_valid(endpoints: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
     """Return a received list without its malformed, repeated and excess entries."""
     valid = (endpoint for endpoint in endpoints if is_address(endpoint.fleet) and is_address(endpoint.enrollment))
     return remove_duplicates(valid)[:MAX_ENDPOINTS]
-
-
-def parse_saved_endpoints(items: Iterable[Mapping[str, object]]) -> tuple[Endpoint, ...]:
-    """Parse a list in an agent's endpoints.json, ignoring any keys that a newer agent has added."""
-    return select_valid(
-        Endpoint(str(item["fleet"]), str(item["enrollment"]), bool(item["advertised"])) for item in items
-    )
 
 
 def parse_addresses(text: str) -> tuple[str, ...]:

@@ -17,7 +17,7 @@ from structlog.testing import capture_logs
 
 from fairlead.client import contexts
 from fairlead.client.clients import AsyncClient
-from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_cli.main import main
 from fairlead_controller.process import setup
 from fairlead_controller.process.serve import run_controller
@@ -27,6 +27,7 @@ from fairlead_testing.agent.connected_agent import ConnectedAgent
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_testing.controller.cli_runner import CliResult
 from fairlead_testing.ports import reserve_port
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.facts import Capability
 
 TIMEOUT_SECONDS = 60.0

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from random import Random
 
-from fairlead_agent.identity.store import Identity
 from fairlead_controller.model.fleet import CaRecord, FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
@@ -35,6 +34,7 @@ from fairlead_testing.simulation.server import SimulatedServer
 from fairlead_testing.simulation.trace import SimulationTrace
 from fairlead_testing.simulation.user import CLUSTER, SimulatedUser
 from fairlead_testing.virtual_time import run_virtual
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.assignment import Assignment, RemovalKind, normalize_assignment
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.security.channels import Credentials

@@ -19,7 +19,7 @@ from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler
 from fairlead_agent.host.overload import OverloadMonitor
 from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
-from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.images.fetching import FailedPull, ImageFetcher
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.journal import decode_journal, encode_journal
@@ -59,6 +59,7 @@ from fairlead_testing.simulation.ticks import TICK, round_up_to_tick
 from fairlead_testing.simulation.trace import SimulationTrace
 from fairlead_wire.images.own_images import is_own_image
 from fairlead_wire.protocol.actions import Action
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.object_targets import HelmTarget

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_agent.identity.store import ENROLLMENT_KEY_FILE, IDENTITY_FILE, RENEWAL_KEY_FILE, Identity, IdentityStore
+from fairlead_agent.identity.store import ENROLLMENT_KEY_FILE, RENEWAL_KEY_FILE, IdentityStore
 from fairlead_agent.runtime.port import ContainerStatus
 from fairlead_controller.grpc_server.caller import ENROLL_AGAIN_HINT
 from fairlead_controller.reconcile.node_removal import forget_node
@@ -21,6 +21,7 @@ from fairlead_testing.agent.fake_controller import NODE_ID, FakeController, run_
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.fleet_server import run_fleet_server as fleet_running
 from fairlead_wire.errors import Denied, Refused
+from fairlead_wire.protocol.agent_files import IDENTITY_FILE, Identity
 from fairlead_wire.security.identity import encode_key_pem
 
 DAY = 86_400.0

@@ -11,7 +11,7 @@ import pytest
 
 from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
-from fairlead_cli.install.spec_text import read_setting
+from fairlead_cli.install.spec_text import read_written_value
 from fairlead_controller.model.preflight import Finding, Severity
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images.bundle_site import write_release_bundle
@@ -96,7 +96,10 @@ def test_each_remaining_task_disappears_once_its_command_has_run(fairlead, insta
         assert "-y" not in command
         assert fairlead(*command, *(["-y"] if task == "https" else [])).code == 0
     assert list(succeed(fairlead, *INSTALL)["remaining"]) == ["backups", "dashboard"]
-    assert read_setting(read_applied_spec(fairlead), "addons", "ingress") == {"hostPorts": True, "acme": ACME["email"]}
+    assert read_written_value(read_applied_spec(fairlead), "addons", "ingress") == {
+        "hostPorts": True,
+        "acme": ACME["email"],
+    }
     assert read_applied_spec(fairlead) == Path("cluster.yaml").read_text()
     assert succeed(fairlead, *INSTALL, "--acme", ACME["email"])["changes"] == {}
 
@@ -114,15 +117,15 @@ def test_https_keeps_comments_and_leaves_other_edits_unapplied(fairlead, install
     succeed(fairlead, *command, "-y")
 
     assert Path("cluster.yaml").read_text() == edited.replace('"ops@example.co.uk"', "ops@example.co.uk")
-    assert read_setting(read_applied_spec(fairlead), "addons", "ingress", "acme") == ACME
-    assert read_setting(read_applied_spec(fairlead), "backups") is None
+    assert read_written_value(read_applied_spec(fairlead), "addons", "ingress", "acme") == ACME
+    assert read_written_value(read_applied_spec(fairlead), "backups") is None
 
 
 def test_outdated_file_does_not_change_the_acme_directory(fairlead, installed):
     succeed(fairlead, *INSTALL, "--acme", ACME["email"], "-y")
     Path("cluster.yaml").write_text(f"{SPEC}  addons: {{ingress: {{hostPorts: true, acme: {json.dumps(ACME)}}}}}\n")
     succeed(fairlead, *INSTALL, "--acme", "new@example.co.uk", "-y")
-    assert read_setting(read_applied_spec(fairlead), "addons", "ingress", "acme") == "new@example.co.uk"
+    assert read_written_value(read_applied_spec(fairlead), "addons", "ingress", "acme") == "new@example.co.uk"
 
 
 def test_https_needs_no_spec_file(fairlead, installed):
@@ -155,7 +158,7 @@ def test_https_uses_the_version_and_the_files_of_the_applied_spec(fairlead, inst
     succeed(fairlead, "apply", "-f", "cluster.yaml")
     Path("cluster.yaml").write_text(SPEC.replace("v1.37.2", "v1.36.8"))
     succeed(fairlead, *INSTALL, "--acme", ACME["email"], "-y")
-    assert [read_setting(read_applied_spec(fairlead), key) for key in ("kubernetes", "manifests")] == [
+    assert [read_written_value(read_applied_spec(fairlead), key) for key in ("kubernetes", "manifests")] == [
         "v1.37.2",
         ["app.yaml"],
     ]

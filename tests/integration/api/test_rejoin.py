@@ -10,9 +10,10 @@ import pytest
 
 from fairlead.api.v1 import fleet_ca_pb2, fleet_ca_pb2_grpc
 from fairlead_agent.identity.enroll import Enroller
-from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.identity.store import IdentityStore
 from fairlead_testing.controller.api_server import add_ready_node, open_user_channel, run_api_server
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.util.atomic_files import write_private
 

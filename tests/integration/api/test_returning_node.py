@@ -6,7 +6,6 @@ from functools import partial
 import pytest
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_controller.dispatch.returning_nodes import ReturningNodes
 from fairlead_testing.controller.api_server import run_responsive_agent, wait_on_feed
 from fairlead_testing.controller.cluster_client import SPEC, AdminClient
 from fairlead_testing.controller.fake_agent import report_all_healthy
@@ -44,11 +43,11 @@ async def test_cluster_is_not_ready_before_a_returning_node_has_reported(server,
         assert await read_state() == expected
 
 
-async def test_removed_component_is_not_awaited():
-    etcd = Observation(Subject.TASK, "etcd", "a", TaskState.HEALTHY, observed_ms=2)
-    for removed_at, is_awaited in ((1, True), (3, False)):
-        removal = Observation(Subject.REMOVAL, "etcd", "a", TaskState.REMOVED, observed_ms=removed_at)
-        returning = ReturningNodes(lambda _: False)
-        returning.add("id", {item.identity: item for item in (etcd, removal)}, 60, lambda: None)
-        assert bool(returning.get_ids()) == is_awaited
-        returning.close()
+async def test_removed_component_is_not_awaited(server, admin):
+    anna = AdminClient(admin)
+    stored = partial(server.dispatch.observations.get_for_node, "id-lab-1")
+    async with run_responsive_agent(server, "lab-1"):
+        await anna.apply_and_wait(SPEC)
+        assert (Subject.TASK, "network-policies") in stored()
+        await anna.apply_and_wait(f"{SPEC}  addons: {{networkPolicies: false}}\n")
+        await wait_on_feed(server.feed, "events", lambda: (Subject.TASK, "network-policies") not in stored())

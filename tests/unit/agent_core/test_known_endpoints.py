@@ -8,7 +8,8 @@ import pytest
 
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.known_endpoints import KnownEndpoints
-from fairlead_agent.identity.store import Identity, IdentityStore
+from fairlead_agent.identity.store import IdentityStore
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.endpoints import Endpoint
 
 A, B, C = (Endpoint(f"{host}.test:7071", f"{host}.test:7070") for host in "abc")

@@ -16,13 +16,13 @@ from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import FactsReader
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.identity.store import Identity
 from fairlead_agent.images.registry_trust import RegistryTrust
 from fairlead_agent.images.sources import ImageSources, parse_image_sources
 from fairlead_agent.inspection.proxy import add_proxy_details
 from fairlead_agent.runtime.port import EngineInfo
 from fairlead_testing.certificates import FleetCa
 from fairlead_wire.images.proxy import DROP_IN_FILE, ENVIRONMENT_FILE, ProxySettings
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.inspection import EngineDetails
 from fairlead_wire.security.identity import load_key
 

@@ -14,7 +14,6 @@ import pytest
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure, ProbeResult
-from fairlead_agent.identity.store import Identity
 from fairlead_agent.images.seed import SeedReconciler
 from fairlead_agent.images.seed_container import CA_FILE
 from fairlead_agent.images.seed_files import SeedFiles
@@ -24,6 +23,7 @@ from fairlead_agent.runtime.user_port import EngineRequest
 from fairlead_controller.pki.fleet_ca import issue_seed_certificate
 from fairlead_testing.certificates import FleetCa
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.agent_files import Identity
 from fairlead_wire.protocol.assignment import DOCKER_UNREACHABLE_MESSAGE
 from fairlead_wire.protocol.task import Probe
 

@@ -1,16 +1,21 @@
 """`fairlead controller` replaces the workstation's files in a command with the server's."""
 
+import base64
 from contextlib import nullcontext
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from fairlead_cli.install.administration import DATA_DIRECTORY, parse_command
+from fairlead_cli.install.administration import DATA_DIRECTORY, parse_command, run_remotely
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.main import main
+from fairlead_controller import app
 from fairlead_testing.cli_inventory import collect_inventory
 from fairlead_testing.install_servers import build_server
-from fairlead_wire.errors import Exists, Missing
+from fairlead_wire.errors import Exists, FairleadError, Missing, Refused
+from fairlead_wire.protocol.command_results import RESULT_FILE_VARIABLE
+from fairlead_wire.reasons import Reason
 
 
 @pytest.fixture(autouse=True)
@@ -102,3 +107,37 @@ def test_subcommands_accept_the_options_of_the_controller():
     for name in ("admin-cert", "backup", "restore", "set-address", "version"):
         missing = inventory[f"fairlead-controller {name}"].takes - inventory[f"fairlead controller {name}"].takes
         assert missing <= {"--data VALUE", "--database-url-file VALUE", "--drill"}
+
+
+def read_remote_error(code, log="", result=b""):
+    """Return the error for this output of `administer_controller`."""
+    lines = [str(code), base64.b64encode(log.encode()).decode(), "", base64.b64encode(result).decode()]
+    host = Mock(change=Mock(return_value="\n".join(lines).strip()))
+    with pytest.raises(FairleadError) as raised:
+        run_remotely(host, ["administer_controller"], parse_command(["take-over"]), Mock())
+    return raised.value
+
+
+def test_error_keeps_its_reason_and_the_warnings_before_it(tmp_path, monkeypatch, capsys):
+    async def take_over(*arguments):
+        arguments[-1]("Warning: a backup is damaged.")
+        raise Refused("Error: twice.", "Stop it.", reason=Reason.CONTROLLER_SERVING)
+
+    monkeypatch.setattr("fairlead_controller.process.takeover.restore.take_over", take_over)
+    monkeypatch.setattr("os.umask", Mock())
+    monkeypatch.setenv("GRPC_VERBOSITY", "NONE")
+    monkeypatch.setenv(RESULT_FILE_VARIABLE, str(tmp_path / "result"))
+    code = app.main(["take-over"])
+    error = read_remote_error(code, "".join(capsys.readouterr()), (tmp_path / "result").read_bytes())
+    assert (error.reason, error.message, error.next_step) == (Reason.CONTROLLER_SERVING, "Error: twice.", "Stop it.")
+    assert [problem.what for problem in error.problems] == ["Warning: a backup is damaged."]
+
+
+@pytest.mark.parametrize("result", [b"", b'{"error": {"rea'])
+def test_killed_command_names_its_exit_code(result):
+    assert "137" in read_remote_error(137, result=result).message
+
+
+def test_printed_error_of_a_released_controller_is_understood():
+    error = read_remote_error(1, "Warning: old.\nError: It failed.\n→ Fix it.")
+    assert (error.message, error.next_step, len(error.problems)) == ("It failed.", "Fix it.", 1)

@@ -12,6 +12,7 @@ from fairlead_cli.install.images import choose_images
 from fairlead_cli.install.installation import Installation
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.install_servers import DirectoryHost, build_server, write_programs
+from fairlead_testing.planner.spec_text import parse_config
 from fairlead_wire.errors import Refused
 
 DEFAULTS = ("10.244.0.0/16", "10.96.0.0/12")
@@ -145,7 +146,7 @@ def test_routes_of_the_own_cluster_are_no_conflict():
     member = build_routed_server([{"dst": "10.244.1.0/24", "dev": "flannel.1"}], has_components=1)
     used = read_used_networks([member, build_routed_server(number=2)], "192.0.2.1")
     assert used.choose_cidrs() == DEFAULTS
-    assert used.list_failures(SPEC % "{}") == []
+    assert used.list_failures(parse_config(SPEC % "{}")) == []
 
 
 def test_server_reports_routes_resolvers_and_docker_networks(tmp_path):

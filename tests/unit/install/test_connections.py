@@ -17,6 +17,7 @@ from fairlead_cli.render.errors import format_error
 from fairlead_controller.api.actions import preflight
 from fairlead_controller.model.addons import MONITORING
 from fairlead_testing.install_servers import build_server, parse_firewall_advice
+from fairlead_testing.planner.spec_text import parse_config
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.inspection import Packet
 
@@ -59,7 +60,7 @@ def create_server(number, settings="", unreachable=()):
 
 def check_new_fleet(servers, extra=""):
     spec = render_spec("main", "v1.37.2", servers) + extra
-    return find_blocked_traffic(servers, Topology("192.0.2.1", spec), servers[0])
+    return find_blocked_traffic(servers, Topology("192.0.2.1", parse_config(spec) if spec else None), servers[0])
 
 
 def list_ufw_rules(failures):
@@ -136,7 +137,7 @@ def test_running_nodes_must_accept_a_worker_or_a_replacement(state, etcd, count)
         nodes_pb2.Node(name=f"nodes/web-{n}", address=f"192.0.2.{n}", role="control-plane", state=f"NODE_STATE_{own}")
         for n, own in enumerate(("REACHABLE", "REACHABLE", state), 1)
     ]
-    topology = Topology("192.0.2.1", spec, members=members)
+    topology = Topology("192.0.2.1", parse_config(spec) if spec else None, members=members)
     rules = list_ufw_rules(find_blocked_traffic([create_server(4, unreachable="192.")], topology, None))
     assert rules["web-1"] == {"udp 192.0.2.4 8472", f"tcp 192.0.2.4 {etcd}6443,7070,7071,7072,10250"}
     assert len(rules) == count
@@ -148,7 +149,9 @@ def check_joining(unreachable, network="{trustedNetworks: []}", prefix="192.0.2"
         nodes_pb2.Node(name=f"nodes/web-{n}", address=f"{prefix}.{n}", role=role, state="NODE_STATE_REACHABLE")
         for n, role in enumerate(("control-plane", "worker"), 1)
     ]
-    topology = Topology(f"{prefix}.1", f"spec: {{kubernetes: v1.37.2, network: {network}}}", members=members)
+    topology = Topology(
+        f"{prefix}.1", parse_config(f"spec: {{kubernetes: v1.37.2, network: {network}}}"), members=members
+    )
     server = replace(create_server(4, unreachable=unreachable), node_address=f"{prefix}.4")
     return [failure.server.host.name for failure in find_blocked_traffic([server], topology, None)]
 

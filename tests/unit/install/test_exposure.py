@@ -14,9 +14,10 @@ from fairlead_cli.install.network import Network
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.main import main
 from fairlead_testing.install_servers import build_server
+from fairlead_testing.planner.spec_text import parse_config
 
 SETTING = "network.encryption: wireguard"
-SPEC = "{metadata: {name: main}, spec: {kubernetes: v1.37.2, network: {%s}}}"
+SPEC = "{apiVersion: fairlead/v1, kind: Cluster, metadata: {name: main}, spec: {kubernetes: v1.37.2, network: {%s}}}"
 
 
 @pytest.fixture
@@ -83,7 +84,7 @@ def test_email_address_from_an_example_is_refused_before_the_prompt(preview):
 def test_added_server_gets_the_warning_of_its_cluster():
     member = nodes_pb2.Node(name="nodes/web-1", address="203.0.113.1", role="control-plane")
     network = Network(member.address, [replace(build_server(2, has_wireguard=1), node_address="203.0.113.2")])
-    add_network_preview(plan := Plan(), network, Topology(member.address, SPEC % "", members=[member]))
+    add_network_preview(plan := Plan(), network, Topology(member.address, parse_config(SPEC % ""), members=[member]))
     assert SETTING in plan.format_changes()
     assert "6443" not in plan.format_changes()
 
@@ -92,7 +93,7 @@ def test_cluster_from_before_the_node_firewall_shows_all_its_ports():
     network = Network("10.0.0.1", [replace(build_server(2), node_address="10.0.0.2")])
     for has_node_firewall in (False, True):
         add_network_preview(
-            plan := Plan(), network, Topology("10.0.0.1", SPEC % "", has_node_firewall=has_node_firewall)
+            plan := Plan(), network, Topology("10.0.0.1", parse_config(SPEC % ""), has_node_firewall=has_node_firewall)
         )
         assert ("10250" in plan.format_changes()) != has_node_firewall
 

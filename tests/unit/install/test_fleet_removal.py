@@ -10,8 +10,9 @@ from fairlead_cli.install import removal
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.lookup import list_clusters, list_nodes
 from fairlead_testing.install_servers import CONTROLLER, build_server
+from fairlead_testing.planner.spec_text import parse_config
 
-CLUSTER = clusters_pb2.Cluster(name="clusters/main", spec_yaml="spec: {}")
+CLUSTER = clusters_pb2.Cluster(name="clusters/main")
 NODE = nodes_pb2.Node(name="nodes/web-1", id="n1", cluster=CLUSTER.name, state=nodes_pb2.NODE_STATE_REACHABLE)
 SNAPSHOT = snapshots_pb2.CreateSnapshotRequest(cluster=CLUSTER.name)
 BACKUP = ("back_up_controller", "uninstall")
@@ -51,7 +52,7 @@ class FakeFleet:
         return self._read(*call)
 
     def _run(self, work):
-        return {list_nodes: [NODE], list_clusters: [CLUSTER]}.get(work, CLUSTER)
+        return {list_nodes: [NODE], list_clusters: [CLUSTER]}.get(work, parse_config("spec: {}"))
 
     def _call(self, select_method, request):
         self.changes.append(request)

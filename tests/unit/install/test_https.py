@@ -3,7 +3,7 @@
 import pytest
 
 from fairlead_cli.install.https import enable_https
-from fairlead_cli.install.spec_text import read_setting
+from fairlead_cli.install.spec_text import read_written_value
 from fairlead_wire.errors import Invalid
 
 EMAIL = "ops@example.com"
@@ -41,7 +41,7 @@ def test_only_the_setting_changes(before, after):
 
 def test_settings_with_a_certificate_are_copied():
     acme = {"email": EMAIL, "certificateAuthority": "-----BEGIN\nline: 2\n", "redirect": False}
-    assert read_setting(enable_https(HEAD, acme), "addons", "ingress", "acme") == acme
+    assert read_written_value(enable_https(HEAD, acme), "addons", "ingress", "acme") == acme
 
 
 @pytest.mark.parametrize("text", [HEAD + "  other: &shared {a: 1}\n  addons: *shared\n", "spec: [", ""])

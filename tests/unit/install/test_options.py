@@ -12,7 +12,7 @@ from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.main import main
 from fairlead_testing.install_servers import CONTROLLER, DirectoryHost, build_server
 
-SPEC = "{metadata: {name: main}, spec: {kubernetes: v1.36.8}}"
+SPEC = "{apiVersion: fairlead/v1, kind: Cluster, metadata: {name: main}, spec: {kubernetes: v1.36.8}}"
 
 
 @pytest.fixture

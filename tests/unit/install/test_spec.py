@@ -5,14 +5,14 @@ from dataclasses import replace
 import pytest
 
 from fairlead_cli.install.spec import read_name_and_kubernetes_release, render_spec
-from fairlead_cli.install.spec_text import read_setting
+from fairlead_cli.install.spec_text import read_written_value
 from fairlead_controller.model.addons import has_ingress_host_ports
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.install_servers import build_server
 from fairlead_wire.errors import Invalid
 
-SPEC = "# Büro\nmetadata:\n  name: prod\nspec:\n  kubernetes: v1.37.2\n"
+SPEC = "# Büro\napiVersion: fairlead/v1\nkind: Cluster\nmetadata:\n  name: prod\nspec:\n  kubernetes: v1.37.2\n"
 
 
 def generate(servers, public_names=(), name="main"):
@@ -74,7 +74,7 @@ def test_public_nodes_get_wireguard_if_all_servers_support_it(addresses, second,
 @pytest.mark.parametrize("email", ["ops@example.com", "o'neil+{x}#:@example.com"])
 def test_acme_is_set_for_the_ingress(email):
     text = render_spec("main", DEFAULT_VERSION, [build_server()], acme=email)
-    assert read_setting(text, "addons", "ingress") == {"hostPorts": True, "acme": email}
+    assert read_written_value(text, "addons", "ingress") == {"hostPorts": True, "acme": email}
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])

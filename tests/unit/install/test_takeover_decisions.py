@@ -7,6 +7,7 @@ from fairlead_cli.install.checks import check_fleet
 from fairlead_cli.install.takeover.next_steps import list_repair_commands
 from fairlead_cli.install.takeover.survivor import Survivor, check_survivor
 from fairlead_testing.install_servers import build_server
+from fairlead_testing.planner.spec_text import parse_config
 from fairlead_wire.protocol.copies import CopyName
 
 BACKUP = CopyName(1, 7, 0, "0.4.1", 7074)
@@ -51,7 +52,8 @@ def test_takeover_ignores_the_build_that_an_upgrade_has_replaced():
 )
 def test_repair_commands_depend_on_the_quorum(roles, selector, verbs):
     """A lowercase letter is a lost control plane node or worker."""
-    cluster = clusters_pb2.Cluster(name="clusters/main", spec_yaml=f"spec: {{controlPlane: {{{selector}}}}}")
+    cluster = clusters_pb2.Cluster(name="clusters/main")
+    config = parse_config(f"spec: {{controlPlane: {{{selector}}}}}")
     nodes = [
         nodes_pb2.Node(
             name=f"nodes/web-{number}",
@@ -61,7 +63,7 @@ def test_repair_commands_depend_on_the_quorum(roles, selector, verbs):
         )
         for number, role in enumerate(roles)
     ]
-    commands = list_repair_commands(cluster, nodes)
+    commands = list_repair_commands(cluster, config, nodes)
     assert [command.split()[2] for command in commands if not command.startswith("#")] == verbs.split()
 
 

@@ -7,16 +7,17 @@ import jsonschema
 import pytest
 import yaml
 
+from fairlead_controller.offline.images import list_spec_images
 from fairlead_controller.plan.impact import addons as impacts
 from fairlead_controller.plan.status.ingress_certificates import HTTPS
 from fairlead_controller.spec.addon_rules import list_notes
-from fairlead_controller.spec.images import list_spec_images
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_controller.spec.schema import build_json_schema
 from fairlead_testing.agent.http_server import DirectoryCa
 from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.lab.workloads import extend_spec
 from fairlead_testing.planner.concerns import list_cluster_warnings, list_concerns
+from fairlead_testing.planner.spec_text import parse_config
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol import acme
@@ -113,9 +114,11 @@ def test_a_tenant_whose_route_names_could_equal_the_issuers_is_rejected():
 
 
 def test_only_clusters_with_acme_need_the_image():
-    assert list_spec_images(build_text(EMAIL)) - list_spec_images(build_text(None)) == {"acme-issuer"}
+    assert list_spec_images(parse_config(build_text(EMAIL))) - list_spec_images(parse_config(build_text(None))) == {
+        "acme-issuer"
+    }
     disabled = extend_spec(build_text(EMAIL), "addons: {ingress: {enabled: false}}")
-    assert "acme-issuer" not in list_spec_images(disabled)
+    assert "acme-issuer" not in list_spec_images(parse_config(disabled))
 
 
 def test_without_a_redirect_no_existing_object_changes():

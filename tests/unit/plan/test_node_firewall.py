@@ -12,13 +12,14 @@ from fairlead_controller.model.move import MoveAction
 from fairlead_controller.model.node import Fleet, NodeRecovery
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, RotationSettings
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.offline.traffic import list_public_ports
 from fairlead_controller.plan.desired.components.coredns import COREFILE
 from fairlead_controller.plan.impact.network import list_firewall_notes
 from fairlead_controller.spec.rules import find_problems
-from fairlead_controller.spec.traffic import list_public_ports
 from fairlead_testing.planner.concerns import (
     list_cluster_warnings,
 )
+from fairlead_testing.planner.spec_text import parse_config
 from fairlead_testing.planner.world import FILES, ONE_SERVER, World, build_cluster, build_node, build_spec
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.conditions import BOOT_FIREWALL, NODE_FIREWALL, observe_condition
@@ -260,4 +261,6 @@ def test_wireguard_requires_masquerading():
     ],
 )
 def test_public_ports_follow_the_spec(settings, ports):
-    assert [entry[1] for entry in list_public_ports(f"{ONE_SERVER}  {settings}\n", is_control_plane=True)] == ports
+    assert [
+        entry[1] for entry in list_public_ports(parse_config(f"{ONE_SERVER}  {settings}\n"), is_control_plane=True)
+    ] == ports

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import yaml
-
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
+from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_wire.display.formatting import get_short_name
 
 
-def list_repair_commands(cluster: clusters_pb2.Cluster, nodes: Sequence[nodes_pb2.Node]) -> list[str]:
+def list_repair_commands(
+    cluster: clusters_pb2.Cluster, config: ClusterConfig, nodes: Sequence[nodes_pb2.Node]
+) -> list[str]:
     """Return the commands that replace a cluster's unreachable nodes with the server NEW, in order."""
     name = get_short_name(cluster.name)
     members = [node for node in nodes if node.cluster == cluster.name]
@@ -27,14 +28,9 @@ def list_repair_commands(cluster: clusters_pb2.Cluster, nodes: Sequence[nodes_pb
         return [f"fairlead snapshot ls {name}", "fairlead snapshot restore SNAPSHOT", *forget, add]
     if 2 * len(lost_control_planes) >= len(control_planes):  # etcd has lost quorum
         return [f"fairlead cluster recover {name}", *forget, add]
-    if _names_control_planes(cluster.spec_yaml):
+    if config.control_plane.nodes:
         edit = f"# in spec.controlPlane.nodes, replace {' and '.join(lost_control_planes)} with NEW"
         return [add, edit, "fairlead apply -f cluster.yaml --no-wait", *forget]
     if len(lost) == 1:
         return [add, f"fairlead node replace {lost[0]} --with NEW"]
     return [*forget, add]
-
-
-def _names_control_planes(spec_yaml: str) -> bool:
-    control_plane = yaml.safe_load(spec_yaml)["spec"].get("controlPlane") or {}
-    return bool(control_plane.get("nodes"))

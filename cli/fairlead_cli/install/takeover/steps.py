@@ -30,7 +30,7 @@ from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.install.takeover.next_steps import list_repair_commands
 from fairlead_cli.install.takeover.survivor import Survivor, check_survivor, inspect_survivor
-from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
+from fairlead_cli.lookup import get_config, list_clusters, list_nodes
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.reasons import Reason
@@ -283,9 +283,9 @@ class TakeoverPlanner:
     def _list_repair_commands(self) -> list[str]:
         nodes = self.access.run(list_nodes)
         commands = []
-        for listed in self.access.run(list_clusters):
-            cluster = self.access.run(partial(get_cluster, name=get_short_name(listed.name)))
-            commands += list_repair_commands(cluster, nodes)
+        for cluster in self.access.run(list_clusters):
+            config = self.access.run(partial(get_config, name=get_short_name(cluster.name)))
+            commands += list_repair_commands(cluster, config, nodes)
         return commands
 
     def _list_unreachable(self) -> list[nodes_pb2.Node]:

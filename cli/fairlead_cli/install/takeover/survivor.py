@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import base64
-import json
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
 from fairlead_cli.install import checks
 from fairlead_cli.install.facts import Server
 from fairlead_wire.images.build_tags import has_build_tag
+from fairlead_wire.protocol.agent_files import decode_endpoints
 from fairlead_wire.protocol.copies import CopyName, parse_copy_names
-from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints
+from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.protocol.facts import parse_version
 
 _OTHER_SOURCES = "To restore a file or a backup in S3, add --from."
@@ -57,11 +56,11 @@ def inspect_survivor(server: Server) -> Survivor:
     values = dict(re.findall(r"^(\w+)=(.*)$", output, re.MULTILINE))
     newest = max(parse_copy_names(values["copies"].split()), default=None)
     versions = values["versions"].split()
-    with suppress(ValueError, LookupError, TypeError):
-        saved = json.loads(base64.b64decode(values["endpoints"]))
-        holders = parse_saved_endpoints(saved.get("holders", ()))
-        return Survivor(newest, versions, parse_saved_endpoints(saved["listed"]), holders)
-    return Survivor(newest, versions)
+    try:
+        _, saved = decode_endpoints(base64.b64decode(values["endpoints"]))
+    except ValueError:  # `fairlead-controller take-over` reads the same file, and refuses to run without it
+        return Survivor(newest, versions)
+    return Survivor(newest, versions, saved.listed, saved.holders)
 
 
 def check_survivor(server: Server, survivor: Survivor) -> Iterator[checks.Failure]:

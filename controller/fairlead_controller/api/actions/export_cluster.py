@@ -19,10 +19,11 @@ from fairlead_controller.model.security.keys import KeyName, KeyRing
 from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.plan.desired.addons.manifests import list_manifest_files
 from fairlead_controller.plan.desired.helm_releases import read_chart
+from fairlead_controller.spec.documents import set_field
 from fairlead_controller.spec.inherited_protections import find_inherited_protections
-from fairlead_controller.spec.line_numbers import load_yaml_with_lines
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, RELEASE_FILE_PREFIX
+from fairlead_wire.kubernetes.spec_yaml import load_spec_document
 
 _KUBEADM_PATHS = {
     KeyName.CLUSTER: "pki/ca",
@@ -58,12 +59,13 @@ def _render_spec_files(cluster: Cluster, spec_yaml: str) -> dict[str, bytes]:
     may_inherit = config.security is not None or config.addons.network_policies is not None
     if not cluster.files and not may_inherit:
         return {"cluster.yaml": spec_yaml.encode()}
-    document, _ = load_yaml_with_lines(spec_yaml, "cluster.yaml")
-    inherited = find_inherited_protections(document["spec"], config)
+    inherited = find_inherited_protections(spec_yaml, config)
     if not cluster.files and not inherited:
         return {"cluster.yaml": spec_yaml.encode()}
+    document = load_spec_document(spec_yaml).content
     spec = document["spec"]
-    spec.update(inherited)
+    for field_path, value in inherited.items():
+        set_field(spec, field_path, value)
     manifests = set(list_manifest_files(config, cluster.files))
     paths = _choose_export_paths(cluster, manifests)
     if manifests:

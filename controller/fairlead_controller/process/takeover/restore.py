@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import aclosing, suppress
@@ -21,8 +20,9 @@ from fairlead_controller.store.key_sources import KeySource
 from fairlead_controller.store.sqlite.restore import use_scratch_dir
 from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
+from fairlead_wire.protocol import agent_files
 from fairlead_wire.protocol.copies import CONTROLLER_DIR, COPIES_DIR, CopyName, parse_copy_names
-from fairlead_wire.protocol.endpoints import Endpoint, parse_saved_endpoints
+from fairlead_wire.protocol.endpoints import Endpoint, remove_duplicates
 from fairlead_wire.protocol.takeover import query_controllers
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials
@@ -76,20 +76,20 @@ async def take_over(
 
 def _read_local_node(agent_dir: Path) -> _LocalNode:
     generation = 0
-    with suppress(OSError, ValueError, LookupError, TypeError):  # the backup has a generation too
-        generation = int(json.loads((agent_dir / "journal.json").read_bytes())["generation"])
+    with suppress(OSError, ValueError):  # the backup has a generation too
+        journal = agent_files.decode_versioned((agent_dir / agent_files.JOURNAL_FILE).read_bytes())
+        generation = int(journal.get("generation") or 0)
     try:
-        identity = json.loads((agent_dir / "identity.json").read_bytes())
-        saved = json.loads((agent_dir / "endpoints.json").read_bytes())
-        holders = parse_saved_endpoints(saved.get("holders", ()))
-        controllers = parse_saved_endpoints(filter(None, [saved["last"], *saved["listed"]]))
-        trust = Credentials(identity["fleet_id"], identity["authority"].encode())
-        return _LocalNode(identity["node_id"], trust, generation, controllers, holders)
-    except (OSError, ValueError, LookupError, TypeError):
+        identity = agent_files.decode_identity((agent_dir / agent_files.IDENTITY_FILE).read_bytes())
+        _, saved = agent_files.decode_endpoints((agent_dir / agent_files.ENDPOINTS_FILE).read_bytes())
+    except (OSError, ValueError):
         raise Missing(
             f"{agent_dir} is not the readable state directory of a node's agent.",
             "Run the command on a node, and mount that directory into the container.",
         ) from None
+    controllers = remove_duplicates(filter(None, (saved.last, *saved.listed)))
+    trust = Credentials(identity.fleet_id, identity.authority.encode())
+    return _LocalNode(identity.node_id, trust, generation, controllers, saved.holders)
 
 
 async def _decrypt_newest(

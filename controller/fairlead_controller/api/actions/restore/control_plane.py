@@ -9,9 +9,10 @@ import yaml
 
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.plan.operations.restore.restore_members import list_survivors
-from fairlead_controller.spec.line_numbers import load_yaml_with_lines
+from fairlead_controller.spec.documents import set_field
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_wire.errors import Refused
+from fairlead_wire.kubernetes.spec_yaml import load_spec_document
 
 
 def rename_control_plane(
@@ -23,12 +24,11 @@ def rename_control_plane(
             f"The restore cannot change the control plane nodes, because {survivors[0].name} is connected.",
             "Change `spec.controlPlane` with `fairlead apply` after the restore.",
         )
-    document, _ = load_yaml_with_lines(spec_yaml, "cluster.yaml")
+    document = load_spec_document(spec_yaml).content
     settings = restored.spec.spec.control_plane.model_dump(
         mode="json", by_alias=True, exclude_defaults=True, exclude={"count", "match", "spread"}
     )
-    document["spec"].pop("control_plane", None)  # the other accepted spelling
-    document["spec"]["controlPlane"] = settings | {"nodes": list(names)}
+    set_field(document["spec"], ["controlPlane"], settings | {"nodes": list(names)})
     spec_yaml = yaml.safe_dump(document, sort_keys=False)
     parsed = parse_spec(spec_yaml, restored.files, "cluster.yaml", accepted=True)
     # The stored spec can have protections from earlier revisions, which the YAML omits.

@@ -123,7 +123,7 @@ def _check_settings(spec: ClusterConfig) -> Iterator[Problem]:
     settings = addons.get_acme_settings(spec)
     if settings is None:
         return
-    if len(settings.email) > _MAX_EMAIL_LENGTH or not _EMAIL.fullmatch(settings.email):
+    if not is_email_address(settings.email):
         yield Problem(f"{_FIELD}.email", "is not an email address. Use one address, such as ops@example.com.")
     url = _DIRECTORY.fullmatch(settings.directory)
     if url is None or int(url["port"] or 0) > _MAX_PORT:
@@ -145,6 +145,11 @@ def _check_settings(spec: ClusterConfig) -> Iterator[Problem]:
             f"cannot be used with {_FIELD}, because this tenant could take over the issuer's routes. Choose a "
             "different tenant name.",
         )
+
+
+def is_email_address(text: str) -> bool:
+    """Return whether a text is one email address that an ACME server accepts as a contact."""
+    return len(text) <= _MAX_EMAIL_LENGTH and _EMAIL.fullmatch(text) is not None
 
 
 def list_acme_notes(spec: ClusterConfig) -> Iterator[str]:

@@ -7,7 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from fairlead_controller.model.addons import DEFAULT_ADDONS, has_ingress_host_ports, read_addon_switches
+from fairlead_controller.model.addons import (
+    has_ingress_host_ports,
+    list_new_cluster_addons,
+)
 from fairlead_controller.model.cluster_spec import Cidr, ClusterConfig, ControlPlane
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan import ports
@@ -17,24 +20,17 @@ from fairlead_controller.plan.desired.node_firewall import DEFAULT_NODE_PORTS, r
 from fairlead_controller.plan.desired.node_ports import list_node_ports
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
 from fairlead_controller.plan.validation.preflight.indexes import ClusterPeer
-from fairlead_controller.spec.sections import read_sections
 from fairlead_wire.protocol.inspection import Packet
-
-_RELEVANT_KEYS = ("kubernetes", "network", "controlPlane", "addons", "monitoring")
 
 
 def list_new_traffic(
-    spec_yaml: str, addresses: Mapping[str, str], new: Collection[str], control_planes: Collection[str]
+    spec: ClusterConfig, addresses: Mapping[str, str], new: Collection[str], control_planes: Collection[str]
 ) -> dict[str, list[Packet]]:
     """Return the packets that each node must also accept once the `new` nodes have joined.
 
     `addresses` has the IPv4 addresses of all nodes by name. `control_planes` names the current control plane nodes.
-    An invalid spec requires no traffic, because `apply` refuses it.
     """
-    spec = read_sections(spec_yaml, _RELEVANT_KEYS)
-    if spec is None:
-        return {}
-    addons = _list_addons(spec)
+    addons = list_new_cluster_addons(spec)
     candidates = _list_control_plane_candidates(spec.control_plane, new, control_planes)
     roles = {name: NodeRole.CONTROL_PLANE if name in candidates else NodeRole.WORKER for name in addresses}
 
@@ -50,23 +46,20 @@ def list_new_traffic(
     return traffic
 
 
-def list_public_ports(spec_yaml: str, is_control_plane: bool) -> list[tuple[str, str, str]]:
-    """Return the protocol, port numbers and purpose of the ports of a node that the node firewall opens to any client.
-
-    An invalid spec opens no ports, because `apply` refuses it.
-    """
-    spec = read_sections(spec_yaml, (*_RELEVANT_KEYS, "components"))
-    if spec is None:
-        return []
+def list_public_ports(
+    spec: ClusterConfig, is_control_plane: bool, has_firewall: bool = True
+) -> list[tuple[str, str, str]]:
+    """Return the protocol, numbers and purpose of a node's ports that the node firewall opens to any client."""
     firewall = spec.network.firewall
+    is_filtered = has_firewall and firewall.enabled
     entries = []
     if has_ingress_host_ports(spec):
         entries.append((TCP, ", ".join(map(str, ingress.PORTS.values())), "ingress"))
-    for owner, port in list_node_ports(spec.network, _list_addons(spec), is_control_plane):
+    for owner, port in list_node_ports(spec.network, list_new_cluster_addons(spec), is_control_plane):
         networks = {ports.DNS: firewall.dns, ports.APISERVER: firewall.api_server}.get(port.number, ())
-        if port.bind is not Bind.LOOPBACK and (not firewall.enabled or _allows_any_client(networks)):
+        if port.bind is not Bind.LOOPBACK and (not is_filtered or _allows_any_client(networks)):
             entries.append(("+".join(port.protocols), str(port.number), owner))
-    if not firewall.enabled or _allows_any_client(firewall.node_ports):
+    if not is_filtered or _allows_any_client(firewall.node_ports):
         first, last = read_node_port_range(spec) or DEFAULT_NODE_PORTS
         entries.append((f"{TCP}+{UDP}", f"{first}-{last}", "NodePort Services that you create"))
     return entries
@@ -74,12 +67,6 @@ def list_public_ports(spec_yaml: str, is_control_plane: bool) -> list[tuple[str,
 
 def _allows_any_client(networks: Collection[Cidr] | None) -> bool:
     return networks is None or any(cidr.prefixlen == 0 for cidr in networks)
-
-
-def _list_addons(spec: ClusterConfig) -> set[str]:
-    """Return the names of the add-ons that a new cluster with this spec has."""
-    switches = dict.fromkeys(DEFAULT_ADDONS, True) | read_addon_switches(spec)
-    return {name for name, is_enabled in switches.items() if is_enabled}
 
 
 def _list_control_plane_candidates(selection: ControlPlane, new: Collection[str], current: Collection[str]) -> set[str]:

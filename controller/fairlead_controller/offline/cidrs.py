@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from fairlead_controller.model.cluster_spec import Cidr, Network
+from fairlead_controller.model.cluster_spec import Cidr, ClusterConfig, Network
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult, Severity
 from fairlead_controller.plan.validation.preflight.cidrs import find_cidr_conflicts, suggest_cidrs
 from fairlead_controller.plan.validation.preflight.context import PreflightContext
-from fairlead_controller.spec.sections import read_sections
 from fairlead_wire.protocol.inspection import Inspection
 
 
@@ -24,14 +23,10 @@ def choose_cidrs(servers: Sequence[Inspection], controller: str, avoided: Iterab
 
 
 def list_cidr_problems(
-    spec_yaml: str, servers: Sequence[Inspection], controller: str, avoided: Iterable[Cidr]
+    spec: ClusterConfig, servers: Sequence[Inspection], controller: str, avoided: Iterable[Cidr]
 ) -> Iterator[tuple[int, bool, str]]:
-    """Yield each conflict as the server's index, whether it is an error, and a message whose advice suits all servers.
-
-    An invalid spec has no conflicts, because `apply` refuses it.
-    """
-    spec = read_sections(spec_yaml, ("kubernetes", "network"))
-    if spec is None or not servers:
+    """Yield each conflict as the server's index, whether it is an error, and a message that suits all servers."""
+    if not servers:
         return
     contexts = _build_contexts(spec.network, servers, controller)
     conflicts = [(index, item) for index, context in enumerate(contexts) for item in find_cidr_conflicts(context)]
