@@ -18,6 +18,7 @@ from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_agent.machine.removals import APISERVER
 from fairlead_agent.machine.view import PersistentState
+from fairlead_wire.util.supervisor import delay_first_round
 
 CHECK_INTERVAL_SECONDS = 3600.0
 RETENTION_SECONDS = 24 * 3600.0
@@ -27,11 +28,12 @@ _SELECTORS = {"labelSelector": "pod-template-hash", "fieldSelector": "status.pha
 
 async def delete_shutdown_pods_forever(calls: HttpClient, get_state: Callable[[], PersistentState]) -> None:
     """Delete the expired pods periodically while this node has an API server and no restore is running."""
+    await delay_first_round(CHECK_INTERVAL_SECONDS)
     while True:
-        await asyncio.sleep(CHECK_INTERVAL_SECONDS)
         state = get_state()
         if state.assignment.find_task(APISERVER) and not state.stopped:
             await delete_shutdown_pods(calls, time.time())
+        await asyncio.sleep(CHECK_INTERVAL_SECONDS)
 
 
 async def delete_shutdown_pods(calls: HttpClient, now: float) -> None:

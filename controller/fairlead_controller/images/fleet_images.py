@@ -33,6 +33,7 @@ from fairlead_controller.model.fleet_image import (
 )
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.util.cancellation import run_shielded
+from fairlead_wire.util.supervisor import delay_first_round
 
 _log = structlog.get_logger(__name__)
 
@@ -232,7 +233,7 @@ class StoredImages:
 
     async def collect_garbage_forever(self) -> None:
         """Delete unused blobs every hour until canceled."""
-        await asyncio.sleep(FIRST_COLLECTION_SECONDS)
+        await delay_first_round(FIRST_COLLECTION_SECONDS)
         while True:
             if freed := await self.collect_garbage():
                 _log.info("deleted unused image blobs", bytes=freed)

@@ -9,6 +9,7 @@ from math import inf
 from fairlead_controller.fleet_state.events import make_move_event
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.invalidation import Identity
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.rolling_operation import RollingOperation
@@ -30,7 +31,6 @@ from fairlead_controller.reconcile.operations import (
     make_operation_end_event,
 )
 from fairlead_controller.reconcile.retries import (
-    Identity,
     discard_observations,
     find_dropped_removals,
     make_retry_moves,

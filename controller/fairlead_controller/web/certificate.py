@@ -29,6 +29,7 @@ from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 from fairlead_wire.util.memory_file import get_descriptor_path, open_memory_files
+from fairlead_wire.util.supervisor import delay_first_round
 from fairlead_wire.util.text_files import read_text
 
 RELOAD_INTERVAL_SECONDS = 60.0
@@ -78,9 +79,10 @@ class WebCertificate:
 
     async def reload_periodically(self) -> None:
         """Reload the certificate in an endless loop. A failure is raised, and the previous certificate stays in use."""
+        await delay_first_round(RELOAD_INTERVAL_SECONDS)
         while True:
-            await asyncio.sleep(RELOAD_INTERVAL_SECONDS)
             await self.load()
+            await asyncio.sleep(RELOAD_INTERVAL_SECONDS)
 
     def _ensure_ca(self, repositories: Repositories) -> CaRecord:
         """Return the CA for the dashboard's host, creating it on first use."""

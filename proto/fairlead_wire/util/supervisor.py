@@ -4,8 +4,8 @@ A task is running or waits for its restart. The wait doubles with each consecuti
 finished its job, and is not restarted. A task must therefore be safe to start again at any point, and needs to catch
 only the errors that it reports in another way.
 
-The supervisor cannot see whether a running task makes progress, and many tasks sleep before they work. A task
-therefore counts as recovered once it has run for twice as long as its last failed attempt, within limits.
+The supervisor cannot see whether a running task makes progress, so a task counts as recovered once it has run for
+`RECOVERY_SECONDS`. A task that starts with a long sleep calls `delay_first_round`, whose time does not count.
 
 Only an `Exception` causes a restart. `SystemExit` passes through, and a lost leader lock exits the process directly.
 """
@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
@@ -23,9 +24,7 @@ from fairlead_wire.util.cancellation import is_cancelled
 from fairlead_wire.util.failing_task import FailingTask
 
 MAX_RESTART_DELAY_SECONDS = 15.0
-MIN_RECOVERY_SECONDS = 60.0
-MAX_RECOVERY_SECONDS = 7200.0
-"""Twice the longest sleep before a task's first round."""
+RECOVERY_SECONDS = 60.0
 MIN_REPORTED_FAILURES = 3
 MIN_REPORTED_SECONDS = 30.0
 """Failures that end sooner, such as during a restart of the database, are only logged."""
@@ -33,6 +32,7 @@ FAILURES_PER_LOG_ENTRY = 20
 """An unchanged error is logged again after this many restarts, which take about five minutes."""
 
 Work: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
+_postpone_recovery: ContextVar[Callable[[float], None]] = ContextVar("postpone_recovery", default=lambda _: None)
 
 
 @dataclass
@@ -65,17 +65,19 @@ class Supervisor:
         """Run `work` until it returns or the caller is canceled. No other running task may have the same name."""
         loop = asyncio.get_running_loop()
         recovery: asyncio.TimerHandle | None = None
+
+        def schedule_recovery(delay: float) -> None:
+            nonlocal recovery
+            if recovery:
+                recovery.cancel()
+            recovery = loop.call_later(delay + RECOVERY_SECONDS, self._series.pop, name, None)
+
+        _postpone_recovery.set(schedule_recovery)
         try:
-            while True:
-                started_at = loop.time()
-                error = await _run_attempt(name, work)
-                if error is None:
-                    return
-                if recovery:
-                    recovery.cancel()
-                recovery_seconds = min(max(2 * (loop.time() - started_at), MIN_RECOVERY_SECONDS), MAX_RECOVERY_SECONDS)
-                await asyncio.sleep(self._record_failure(name, error, loop.time()))
-                recovery = loop.call_later(recovery_seconds, self._series.pop, name, None)
+            while (error := await _run_attempt(name, work)) is not None:
+                delay = self._record_failure(name, error, loop.time())
+                schedule_recovery(delay)
+                await asyncio.sleep(delay)
         finally:
             if recovery:
                 recovery.cancel()
@@ -94,6 +96,12 @@ class Supervisor:
         if series.count >= MIN_REPORTED_FAILURES and at - series.first_at >= MIN_REPORTED_SECONDS:
             series.report = FailingTask(name, series.count, series.since, type(cause).__name__)
         return next(series.delays)
+
+
+async def delay_first_round(seconds: float) -> None:
+    """Sleep before a task's first round. If the task has failed before, it does not count as recovered meanwhile."""
+    _postpone_recovery.get()(seconds)
+    await asyncio.sleep(seconds)
 
 
 async def _run_attempt(name: str, work: Work) -> BaseException | None:

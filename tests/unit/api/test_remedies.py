@@ -10,9 +10,10 @@ import pytest
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
 from fairlead_controller.api.actions import helm_review
 from fairlead_controller.api.actions.helm_review import HelmReleaseReview
+from fairlead_controller.model.backups.node_backups import MissingControllerImage
 from fairlead_controller.plan import catalog
-from fairlead_controller.plan.status.image_builds import build_takeover_image_warning
 from fairlead_controller.spec.error_messages import find_unknown_keys
+from fairlead_testing.planner.concerns import list_fleet_concerns
 from fairlead_testing.planner.world import build_cluster, build_node
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
@@ -45,7 +46,8 @@ async def test_pinned_helm_image_counts_as_missing_if_it_is_lost(is_lost, monkey
 @pytest.mark.parametrize(("free", "command"), [(16, "docker system df"), (50, "docker logs")])
 def test_takeover_warning_names_a_full_disk(free: int, command: str) -> None:
     usage = Usage(0, 0, (Disk(DOCKER, free, 100),), 0, 0)
-    warning = build_takeover_image_warning(build_node(), "fairlead/controller:1", True, 0.0, usage)
+    missing = MissingControllerImage(build_node(), "fairlead/controller:1", True, 0.0, usage)
+    [warning] = list_fleet_concerns("takeover-image-missing", missing_controller_images=[missing])
     assert command in warning.cure
     assert ("84%" in warning.cause) == (free == 16)
 

@@ -8,7 +8,7 @@ import pytest
 
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.util.failing_task import FailingTask
-from fairlead_wire.util.supervisor import MAX_RESTART_DELAY_SECONDS, MIN_RECOVERY_SECONDS, Supervisor
+from fairlead_wire.util.supervisor import MAX_RESTART_DELAY_SECONDS, RECOVERY_SECONDS, Supervisor, delay_first_round
 
 EPOCH = 1_800_000_000.0
 
@@ -26,11 +26,11 @@ class FlakyTask:
 
     async def run(self):
         self.starts.append(asyncio.get_running_loop().time())
+        await delay_first_round(self.interval)
         while True:
-            await asyncio.sleep(self.interval)
             if self.error:
                 raise self.error
-            await asyncio.sleep(1)
+            await asyncio.sleep(self.interval + 1)
 
     @asynccontextmanager
     async def supervise(self, work=None):
@@ -61,9 +61,9 @@ def test_task_is_restarted_with_backoff_and_listed_until_it_has_recovered(error)
             assert 1 < len(flaky.logged) < 5
 
             flaky.error = None
-            await asyncio.sleep(MIN_RECOVERY_SECONDS / 2)
+            await asyncio.sleep(RECOVERY_SECONDS / 2)
             assert flaky.supervisor.list_failing_tasks() == (expected,)
-            await asyncio.sleep(MIN_RECOVERY_SECONDS)
+            await asyncio.sleep(RECOVERY_SECONDS)
             assert not flaky.supervisor.list_failing_tasks()
 
             flaky.error = error
@@ -87,11 +87,15 @@ def test_task_that_sleeps_for_an_hour_before_each_failure_is_listed():
     run_virtual(run())
 
 
-def test_daily_failures_are_not_consecutive():
+def test_failures_after_minutes_of_work_are_not_consecutive():
+    async def serve():
+        await asyncio.sleep(600)
+        raise OSError
+
     async def run():
-        flaky = FlakyTask(OSError(), interval=86400)
-        async with flaky.supervise():
-            await asyncio.sleep(5 * 86400 + 60)
+        flaky = FlakyTask(None)
+        async with flaky.supervise(serve):
+            await asyncio.sleep(5 * 600 + 30)
             assert len(flaky.logged) == 5
             assert not flaky.supervisor.list_failing_tasks()
 

@@ -23,6 +23,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.references import normalize_reference
+from fairlead_wire.util.supervisor import delay_first_round
 
 FIRST_PRUNE_SECONDS = 3600.0
 PRUNE_INTERVAL_SECONDS = 86_400.0
@@ -81,7 +82,7 @@ async def prune_expired_images(deps: ApiDependencies) -> None:
 
 async def prune_images_forever(deps: ApiDependencies) -> None:
     """Delete superseded releases every day, until canceled."""
-    await asyncio.sleep(FIRST_PRUNE_SECONDS)
+    await delay_first_round(FIRST_PRUNE_SECONDS)
     while True:
         await prune_expired_images(deps)
         await asyncio.sleep(PRUNE_INTERVAL_SECONDS)

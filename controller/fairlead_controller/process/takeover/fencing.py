@@ -20,11 +20,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from fairlead_controller.fleet_state.copy_holders import read_copy_placement
 from fairlead_controller.pki.fleet_trust import read_trust
-from fairlead_controller.process.takeover.node_backups import list_holder_endpoints
+from fairlead_controller.process.takeover.node_backups import list_possible_holders
 from fairlead_controller.process.takeover.state import REPLACED_FILE, TakeoverState, read_intact_state, write_state
-from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.store.port import Store
 from fairlead_controller.wiring.ports import Sessions
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.endpoints import Endpoint
@@ -36,8 +35,6 @@ from fairlead_wire.util.atomic_files import read_or_empty, write_private
 PROBE_INTERVAL_SECONDS = 3.0
 HOLDER_WAIT_SECONDS = 60.0
 """Agents need this long to reconnect after the controller has started."""
-MAX_POSSIBLE_HOLDERS = 16
-"""Holders are the first connected nodes of a ranking, so a large fleet does not need a query to every node."""
 
 
 class ControllerFencing:
@@ -100,10 +97,4 @@ class ControllerFencing:
         """Return the holders by node ID. A damaged file must not turn off the fencing, so the database replaces it."""
         if state := read_intact_state(self._data_dir):
             return state.holders
-        return await self._store.read(_list_possible_holders)
-
-
-def _list_possible_holders(repositories: Repositories) -> dict[str, Endpoint]:
-    fleet = repositories.fleets.get()
-    assert fleet is not None
-    return list_holder_endpoints(fleet, read_copy_placement(repositories, ()).ranked[:MAX_POSSIBLE_HOLDERS])
+        return await self._store.read(list_possible_holders)

@@ -37,7 +37,7 @@ from fairlead_controller.model.backups.node_backups import (
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.process import change_backups
-from fairlead_controller.process.takeover.state import read_state, write_state
+from fairlead_controller.process.takeover.state import read_intact_state, read_state, write_state
 from fairlead_controller.store.encryption import BackupKey
 from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Repositories
@@ -58,6 +58,8 @@ RETRY_SECONDS = 45.0
 MAX_AGE_SECONDS = 3_600
 """An unchanged database is also backed up, so that a backup's age shows when the node lost the controller."""
 PAUSE_FACTOR = 10
+MAX_POSSIBLE_HOLDERS = 16
+"""Holders are the first connected nodes of a ranking, so a large fleet does not need a query to every node."""
 MAX_COMPARED_NODES = 16
 SCRATCH_FILE = ".fairlead-copy.db"  # in the directory of the local backups
 
@@ -128,6 +130,8 @@ class NodeBackups:
 
     async def run(self) -> None:
         """Run rounds until canceled."""
+        if read_intact_state(self._config.data_dir) is None:  # the next write must not forget a node that took over
+            self._state = replace(self._state, holders=await self._store.read(list_possible_holders))
         self._dispatch.endpoints.set_holders(tuple(self._state.holders.values()))
         while True:
             await asyncio.sleep(self._pause)
@@ -298,3 +302,10 @@ def _read_fingerprint(repositories: Repositories) -> str:
         repositories.snapshots.all(),
     )
     return compute_digest(repr(state).encode())
+
+
+def list_possible_holders(repositories: Repositories) -> dict[str, Endpoint]:
+    """Return the nodes that may store the controller's backup, according to the database."""
+    fleet = repositories.fleets.get()
+    assert fleet is not None
+    return list_holder_endpoints(fleet, read_copy_placement(repositories, ()).ranked[:MAX_POSSIBLE_HOLDERS])
