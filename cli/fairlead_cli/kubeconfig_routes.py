@@ -17,7 +17,7 @@ from fairlead_cli.api_server_probe import list_responding
 from fairlead_cli.client import Client
 from fairlead_cli.kubeconfig_file import Kubeconfig, get_servers, keep_routes, set_default_server
 from fairlead_cli.lookup import get_config, list_nodes
-from fairlead_wire.errors import Denied, Missing
+from fairlead_wire.errors import Denied, Invalid, Missing
 from fairlead_wire.util.hosts import join_address, split_address
 
 API_SERVER_PORT = 6443
@@ -48,7 +48,7 @@ async def list_other_addresses(
     `previous` are earlier kubeconfigs of this cluster, and `hosts` are the servers' names for SSH.
     """
     hosts = list(hosts)
-    with suppress(Denied, Missing):  # a tenant can read neither
+    with suppress(Denied, Missing, Invalid):  # these addresses are optional, and a tenant can read neither list
         config = await get_config(client, cluster)
         hosts += (name for name in config.control_plane.extra_sans if "*" not in name)
         nodes = await list_nodes(client, cluster)

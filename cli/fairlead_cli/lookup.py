@@ -24,12 +24,12 @@ async def get_cluster(client: Client, name: str) -> clusters_pb2.Cluster:
 async def get_config(client: Client, name: str) -> ClusterConfig:
     """Fetch the `spec` section of a cluster's latest revision, as the controller reads it."""
     # Imported late, because most commands do not need pydantic.
-    from fairlead_controller.offline.specs import parse_effective_spec, parse_spec_text
+    from fairlead_controller.offline.specs import parse_effective_spec, parse_stored_text
 
     response = await client.call(client.clusters.GetCluster, clusters_pb2.GetClusterRequest(name=f"clusters/{name}"))
     if response.effective_spec_json:
         return parse_effective_spec(response.effective_spec_json).spec
-    return parse_spec_text(response.cluster.spec_yaml, f"The spec of cluster {name}").spec  # controllers before 0.5.0
+    return parse_stored_text(response.cluster.spec_yaml).spec
 
 
 async def list_clusters(client: Client) -> list[clusters_pb2.Cluster]:

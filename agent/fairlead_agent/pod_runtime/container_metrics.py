@@ -19,6 +19,7 @@ from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD
 from fairlead_wire.protocol.task import get_container_name
+from fairlead_wire.util.supervisor import delay_first_round
 
 CHECK_INTERVAL_SECONDS = 60.0
 MIN_UPTIME_SECONDS = 330
@@ -39,12 +40,13 @@ class ContainerMetricsRepair:
 
     async def run(self, get_state: Callable[[], PersistentState]) -> None:
         """Check the kubelet of a containerd node periodically, forever."""
+        await delay_first_round(CHECK_INTERVAL_SECONDS)
         while True:
-            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
             if get_state().assignment.find_task(CONTAINERD):
                 with suppress(RuntimeFailure, OSError):
                     async with asyncio.timeout(CHECK_INTERVAL_SECONDS):
                         await self.check_kubelet(time.time())
+            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
 
     async def check_kubelet(self, now: float) -> None:
         """Terminate the kubelet if cAdvisor has failed to connect. Docker's restart policy starts it again."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from fairlead_cli.install.addresses import is_public
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.spec_text import format_value
-from fairlead_controller.offline.specs import parse_spec_text
+from fairlead_controller.offline.specs import read_name_and_version
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.overlays import WIREGUARD
 from fairlead_wire.util.hosts import is_host
@@ -94,13 +94,12 @@ def read_name_and_kubernetes_release(path: Path, name: str, release: str) -> tup
         raise Invalid(f"{release!r} is not a Kubernetes version.", "Use a version such as v1.37.2.")
     if not path.exists():
         return name, release
-    try:
-        stored = parse_spec_text(read_text(path, "#"), str(path))
-    except Invalid as error:
-        next_step = "Fix the file, or choose a new file with --file. Nothing was changed."
-        raise Invalid(error.message, next_step, error.problems, error.reason) from None
-    stored_name = stored.name
-    stored_release = stored.spec.kubernetes
+    # An upgrade or a recovery never applies the file, so its other mistakes must not block them.
+    stored = read_name_and_version(read_text(path, "#"))
+    if stored is None:
+        next_step = f"Run `fairlead cluster validate -f {path}`, or choose a new file with --file."
+        raise Invalid(f"{path} exists, but is not a valid cluster spec.", next_step)
+    stored_name, stored_release = stored
     if name not in ("", stored_name) or release not in ("", stored_release):
         message = (
             f"{path} specifies cluster {stored_name} with Kubernetes {stored_release}, which differs from the options."

@@ -18,8 +18,8 @@ def find_inherited_protections(spec_yaml: str, config: ClusterConfig) -> dict[tu
     """
     try:
         submitted = parse_fields(spec_yaml, "cluster.yaml").spec
-    except Invalid:  # An earlier version accepted this YAML. Naming too many protections loses none.
-        submitted = ClusterConfig(kubernetes=config.kubernetes)
+    except Invalid:  # An earlier version accepted this YAML, and that version inherited no protections.
+        return {}
     settings: dict[tuple[str, ...], Any] = {}
     if config.security is not None and submitted.security is None:
         settings[("security",)] = config.security.model_dump(mode="json", by_alias=True, exclude_defaults=True)

@@ -108,4 +108,5 @@ async def test_lost_node_belongs_to_its_cluster(server, admin):
 
     await server.store.write(add_lost_node)
     assert (await list_codes(admin))["node-lost"].cluster == "clusters/lab"
-    assert [item.code for item in await explain(admin, "old")] == ["node-lost"]
+    for names in (["old"], ["old", "etcd"]):
+        assert [item.code for item in await explain(admin, *names)] == ["node-lost"]

@@ -105,3 +105,8 @@ def test_invalid_or_conflicting_input_is_rejected(tmp_path, text, name, release)
         path.write_text(text, "utf-8")
     with pytest.raises(Invalid):
         read_name_and_kubernetes_release(path, name, release)
+
+
+def test_mistake_in_another_field_does_not_block_an_upgrade(tmp_path):
+    (path := tmp_path / "cluster.yaml").write_text(f"{SPEC}  worker: {{}}\n", encoding="utf-8")
+    assert read_name_and_kubernetes_release(path, "", "") == ("prod", "v1.37.2")

@@ -31,6 +31,7 @@ from fairlead_controller.api.resource_names import CLUSTERS, NODES, build_not_fo
 from fairlead_controller.api.services.operations import load_operation_message
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.api.views.messages import build_node_message, to_timestamp
+from fairlead_controller.concurrency.offload import MIN_OFFLOADED_NODES
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.pools import find_claimed_pool
@@ -102,7 +103,9 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         if node is None:
             raise build_not_found_error(NODES, name)
         message = self._build_node_message(node, records)
-        summary = (await self._collector.collect()).filter_by_clusters(get_caller().clusters)
+        # In a large fleet, a script that shows every node must not collect the status once for each.
+        collect = self._collector.cache.get if len(records.nodes) >= MIN_OFFLOADED_NODES else self._collector.collect
+        summary = (await collect()).filter_by_clusters(get_caller().clusters)
         message.concerns.extend(concern for concern in summary.concerns if name in concern.nodes)
         if name in summary.nodes:
             message.health = summary.nodes[name].health

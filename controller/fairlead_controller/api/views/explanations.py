@@ -23,7 +23,8 @@ from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange
-from fairlead_controller.plan.status.checks import NODE_CORDONED, OPERATION_STOPPED, ROLLOUT_PAUSED
+from fairlead_controller.plan.status.checks import OPERATION_STOPPED, ROLLOUT_PAUSED
+from fairlead_controller.plan.status.cordons import CORDON
 from fairlead_controller.plan.status.explain import (
     EXPLAINABLE_SUBJECTS,
     HEALTHY_REMARK,
@@ -31,6 +32,7 @@ from fairlead_controller.plan.status.explain import (
     list_places_to_explain,
 )
 from fairlead_controller.plan.status.helm_concerns import SUBJECT_PREFIX
+from fairlead_controller.plan.status.node_concerns import LOST_NODE
 from fairlead_controller.plan.status.restore_explanations import explain_running_restore
 from fairlead_controller.plan.status.rolling_status import explain_phase
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
@@ -115,11 +117,8 @@ def _select_concerns(
 ) -> Sequence[concerns_pb2.Concern]:
     """Return the concerns of `fairlead status` that affect the selected node, component or cluster."""
     if target.component:
-        concerns = [
-            concern
-            for concern in concerns
-            if concern.subject == target.component or (target.component == PODS and concern.code == NODE_CORDONED)
-        ]
+        related = (target.component, CORDON if target.component == PODS else "", LOST_NODE if target.node else "")
+        concerns = [concern for concern in concerns if concern.subject and concern.subject in related]
     if target.node:
         return [concern for concern in concerns if target.node in concern.nodes]
     if not target.cluster:

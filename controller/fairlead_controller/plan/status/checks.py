@@ -92,7 +92,6 @@ CHANGE_FAILED = "change-failed"
 DOWNGRADE_BLOCKED = "downgrade-blocked"
 IMAGE_PULL_FAILED = "image-pull-failed"
 ROLLOUT_PAUSED = "rollout-paused"
-NODE_CORDONED = "node-cordoned"
 FREE_NODE_UNREACHABLE = "free-node-unreachable"
 
 _RESTORING = "(restoring)"
@@ -187,7 +186,7 @@ CHECKS = (
     ),
     _error("database-restored", FleetFacts, fleet_concerns.check_database_restore),
     _warning(ROLLOUT_PAUSED, ClusterFacts, rolling_status.check_pause),
-    _warning(NODE_CORDONED, ClusterFacts, cordons.check_cordons),
+    _warning("node-cordoned", ClusterFacts, cordons.check_cordons),
     _warning("node-health-unknown", ClusterFacts, node_concerns.check_reporting),
     _warning("node-preflight-failed", ClusterFacts, node_concerns.check_join_findings),
     _warning("component-hung", MemberFacts, component_concerns.check_liveness),

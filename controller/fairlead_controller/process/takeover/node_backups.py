@@ -250,9 +250,9 @@ class NodeBackups:
 
     async def _announce(self, holders: Mapping[str, Endpoint]) -> None:
         state = replace(self._state, holders=holders, restored_copy="")
-        if state != self._state:
+        if state != read_intact_state(self._config.data_dir):
             await run_shielded(asyncio.to_thread(write_state, self._config.data_dir, state))
-            self._state = state
+        self._state = state
         self._dispatch.endpoints.set_holders(tuple(holders.values()))
 
     async def _fetch_newer_copy(self, fleet: FleetRecord, own_node: Node, others: Sequence[Node]) -> None:
