@@ -2,7 +2,8 @@
 
 The agent checks the table every second. The kernel increments one counter, the generation, on every change to any
 table. Reading the counter is cheap, so `nft` runs only after the counter or the wanted rules have changed. The table is
-compared with how `nft` listed it after the last write, because `nft` does not print rules as they were written.
+compared with how `nft` listed it after the last write, because `nft` does not print rules as they were written. The
+kernel can protect a table from a flush, but only while the table's owner runs.
 """
 
 from __future__ import annotations

@@ -8,11 +8,12 @@ table's rule, so local addresses and the tables of VPNs and CNIs take precedence
 2. The main table, for ICMP and for source ports below the ephemeral range. Clients behind the gateway can have an
    address in the CIDR, and must receive replies. The rule is stateless, so that it also suits the reverse path filter.
 3. Otherwise, an interface that discards all packets. An `unreachable` route would make `connect` on the host always
-   fail, because that lookup precedes destination NAT.
+   fail, because that lookup precedes destination NAT. A route to `lo` would reach the host's own listeners.
 
 The nftables table adds what requires state. It marks requests that rule 2 would mistake for replies, and drops replies
 to pods that have no route, such as deleted pods. It also drops blocked packets before conntrack confirms their
-connection, so that a retransmission is translated once kube-proxy is ready.
+connection, so that a retransmission is translated once kube-proxy is ready. Nothing is rejected, so established
+connections survive the gap. With `suppress_prefixlength`, the kernel evaluates rule 1, so the agent tracks no routes.
 """
 
 from __future__ import annotations

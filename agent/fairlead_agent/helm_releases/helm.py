@@ -1,4 +1,7 @@
-"""Builds Helm's command lines for one release, runs them, and interprets their errors."""
+"""Builds Helm's command lines for one release, runs them, and interprets their errors.
+
+Conflicts of server-side apply are forced. Otherwise, one `kubectl edit` would block every upgrade.
+"""
 
 from __future__ import annotations
 

@@ -2,7 +2,9 @@
 
 The run is recorded before Helm starts, and its outcome afterward. A record that is still `running` when an agent gets
 the lock therefore belongs to an interrupted run. That agent reads the outcome from Helm's history, or marks the
-unfinished revision as failed and repeats the command. A command that Helm reports as failed is not repeated.
+unfinished revision as failed and repeats the command. A command that Helm reports as failed is not repeated. An
+interrupted installation is repeated with `helm install --replace`. An upgrade would skip the install hooks, and a
+reinstallation, as in k3s, would delete volumes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Reads and writes the Secrets that `records` describes.
 
 Helm has no commands to mark an interrupted revision as failed, or to exempt an object from a rollback or an
-uninstallation. Its records are therefore edited directly, as Flux and k3s do for interrupted revisions.
+uninstallation. Its records are therefore edited directly, as Flux and k3s do for interrupted revisions. A post-renderer
+could not protect objects, because it does not run for a rollback or an uninstallation.
 """
 
 from __future__ import annotations

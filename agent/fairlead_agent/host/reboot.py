@@ -1,4 +1,7 @@
-"""Reboots the server through its init system, at most once for each request."""
+"""Reboots the server through its init system, at most once for each request.
+
+Only a changed boot ID completes the request, because a reconnected agent does not prove a reboot.
+"""
 
 from __future__ import annotations
 

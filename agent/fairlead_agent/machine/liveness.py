@@ -44,7 +44,7 @@ KUBELET_HEALTH_PORT = 10248
 
 _LIVENESS_PATHS = {
     ETCD: "/livez",  # a serializable read, which needs no quorum
-    APISERVER: "/livez?exclude=etcd",
+    APISERVER: "/livez?exclude=etcd",  # a restart cannot restore quorum
     "kube-controller-manager": "/healthz",
     "kube-scheduler": "/livez",
     "kubelet": "/healthz",

@@ -7,7 +7,8 @@ A new or changed object is applied for the first time in one of three stages:
 3. Helm releases, which may need any other object.
 
 A stage starts when each object of the earlier stages has a result, even a failure. First attempts precede retries and
-periodic applies, which run in the order in which they became due.
+periodic applies, which run in the order in which they became due. A disconnected agent applies no object of an add-on,
+tenant or manifest, because an outdated object could restore a revoked permission.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The agent's endpoint in the pod network. Implements `effects.ConnectivityChecker`."""
+"""The agent's endpoint in the pod network. Implements `effects.ConnectivityChecker`.
+
+Healthy containers do not reveal a firewall that drops forwarded packets, so checks start in a network namespace with a
+pod IP address. They need no extra process or image.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Derives the containers of a rehearsal from the target tasks of the control plane. No I/O.
 
-A rehearsal keeps every flag that does not connect a component to the live cluster. Certificates, keys and kubeconfig
-files are replaced with the sandbox's single-use credentials.
+A rehearsal keeps every flag that does not connect a component to the live cluster, so a bad value fails here too.
+Certificates, keys and kubeconfig files are replaced with the sandbox's single-use credentials.
 """
 
 from __future__ import annotations

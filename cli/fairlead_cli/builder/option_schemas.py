@@ -1,7 +1,7 @@
 """Generates the option schemas of a release by querying the programs in its images.
 
 A schema lists a component's flags, configuration fields and feature gates. The controller validates specs against it
-before changing anything. The controller package ships one generated file per minor version:
+before any node has the images, so the controller package ships one generated file per minor version:
 
     python -m fairlead_cli.builder.option_schemas v1.37.2 > controller/fairlead_controller/spec/schemas/v1.37.2.json
 """

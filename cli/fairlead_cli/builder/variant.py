@@ -1,4 +1,7 @@
-"""Decides, for one source and platform, which images are pulled and which programs are downloaded. No I/O."""
+"""Decides, for one source and platform, which images are pulled and which programs are downloaded. No I/O.
+
+A build uses one source. A fallback per image would silently mix in source builds, which omit some features.
+"""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ SNAPSHOTS_DIR = "snapshots"
 RECORD_SUFFIX = ".json.enc"
 COMPRESSED_SUFFIX = ".db.gz.enc"
 UNCOMPRESSED_SUFFIX = ".db.enc"
-"""Versions up to 0.3.0 wrote this format."""
+"""Versions up to 0.3.0 wrote this format. They would mistake a compressed file with this suffix for a damaged one."""
 CONTENT_SUFFIXES = (COMPRESSED_SUFFIX, UNCOMPRESSED_SUFFIX)
 PARALLEL_READS = 8
 _RECORD = TypeAdapter(SnapshotRecord)

@@ -34,7 +34,7 @@ ETCD_DATA = f"{ETCD}/data"
 ETCD_SNAPSHOTS = f"{ETCD}/snapshots"
 """The agent stores snapshots here, on the same disk as the data and inside the etcd container's mount."""
 ETCD_USER_PKI = f"{ROOT}/etcd-pki"
-"""The server and peer certificates of a non-root etcd. They are outside `PKI`, where root owns everything."""
+"""The server and peer certificates of a non-root etcd. The CIS Benchmark requires that root own all of `PKI`."""
 POD_LOGS = ("/var/log/pods", "/var/log/containers")
 
 

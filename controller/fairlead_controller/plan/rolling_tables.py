@@ -1,4 +1,9 @@
-"""The phases of each rolling operation, in order. The tables are plain data, which `plan.operations` evaluates."""
+"""The phases of each rolling operation, in order. The tables are plain data, which `plan.operations` evaluates.
+
+An upgrade replaces etcd and the kubelets after its point of no return. etcd raises its storage version with its last
+member, and a kubelet must not be newer than the emulated version. The second snapshot exists because an upgrade can be
+paused for days.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 A record expires by age or by count, unless a decision can still read it. Each function selects and deletes in one write
 transaction, so no snapshot or operation can start to need a record in between. `now` is the time of the `ExpiryClock`.
+Users never expire, because a user's record keeps revoked certificates invalid.
 """
 
 from __future__ import annotations

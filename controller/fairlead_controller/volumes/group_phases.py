@@ -2,7 +2,8 @@
 
 All operations of a group are in the same phase, and the manager stores their results in one transaction. If one fails,
 all roll back. No pod starts on a mix of old and new contents, because all directories are set aside before any is
-installed, and a pod cannot start while one of its directories is missing.
+installed, and a pod cannot start while one of its directories is missing. Each claim keeps its own operation and
+repository, as released clients expect.
 """
 
 from __future__ import annotations

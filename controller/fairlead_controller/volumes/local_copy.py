@@ -9,6 +9,8 @@ size and the modification time as they were. The work is therefore split:
 4. restic backs up the copy as usual, with the base as its parent. It reads exactly the files that were copied.
 
 A placeholder has none of its file's data, so restic's statistics must prove twice that it has not read one.
+
+A permanent copy would double the disk use on ext4. rsync does not fit, because it has no reflinks and ignores ctime.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 An operation passes through the `PHASES` of its action, and then succeeds or awaits a user's confirmation. A failure or
 a cancellation rolls it back, except in the `UNSTOPPABLE_PHASES`. The stored phase is the only state that matters, so
 the next leader can resume any operation, and each phase must be safe to repeat. The claims of one pod form a group,
-whose operations change their phase together.
+whose operations change their phase together. Several groups run at once, so the reconcile loop is not their driver.
 
 One task drives a group through one phase. Every stored change goes through `_commit`, which replaces that task: this
 is how a phase follows another, and how a cancellation interrupts one. A round every 30 seconds starts missing tasks,

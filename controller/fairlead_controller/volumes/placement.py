@@ -1,5 +1,7 @@
 """Places restored volumes on nodes, by free disk space and the scheduling rules of their pods.
 
+The scheduler cannot choose, because a restored volume pins its pods before they can be scheduled.
+
 A `VolumePlacer` serves one request, one call at a time. It lists each resource and measures each disk at most once, and
 remembers its placements, so that later volumes see the space and the pods of earlier ones. Concurrent requests can
 plan with the same space. The agent therefore checks again before it writes.

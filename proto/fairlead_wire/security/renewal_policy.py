@@ -1,6 +1,7 @@
 """Decides whether a user certificate from `init` or `admin-cert` is renewed while it is in use.
 
 The subject's description has the policy. A certificate from an invitation has a title instead, and is always renewed.
+The policy is not in the database, so a restore cannot change it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Decides how restored Kubernetes objects change before any controller, kubelet or user sees them. No I/O.
 
-The objects go back in time, but the spec, the keys and the contents of volumes do not.
+The objects go back in time, but the spec, the keys and the contents of volumes do not. Jobs are suspended, because no
+record of their completions is reliable. A record in etcd is restored too. A record in the controller would miss
+imported snapshots, and Jobs that finish while the controller is down.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Compares the host's network state with what the pod network needs, and names each repair. No I/O."""
+"""Compares the host's network state with what the pod network needs, and names each repair. No I/O.
+
+Requirements also reveal a flush that happened while the agent was stopped. A repair restarts the rules' owner, because
+a saved copy would be outdated. Only the forwarding sysctls are reset, because other values do not stop traffic.
+"""
 
 from __future__ import annotations
 

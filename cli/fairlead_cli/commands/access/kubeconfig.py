@@ -1,4 +1,7 @@
-"""`fairlead kubeconfig`: issues a user's kubeconfig. The private key is generated locally and never sent."""
+"""`fairlead kubeconfig`: issues a user's kubeconfig. The private key is generated locally and never sent.
+
+`--out` writes a static kubeconfig by default, because programs copy that file to other machines.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Enables or disables the encryption of Secrets when a spec is applied.
 
 The spec is compared with the cluster's keys, not with the previous spec. The next apply therefore starts a rotation
-again that was undone.
+again that was undone. Each change is a rotation from or to the `identity` provider.
 """
 
 from __future__ import annotations

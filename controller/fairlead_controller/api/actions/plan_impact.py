@@ -1,4 +1,8 @@
-"""Queries a running cluster for the objects that a plan would affect."""
+"""Queries a running cluster for the objects that a plan would affect.
+
+The results are only warnings, and a changed warning does not invalidate a confirmation. A failed query blocks nothing,
+because the change may repair the API server.
+"""
 
 from __future__ import annotations
 

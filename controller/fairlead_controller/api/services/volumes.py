@@ -1,4 +1,7 @@
-"""The gRPC service that lists, backs up, restores and moves volumes."""
+"""The gRPC service that lists, backs up, restores and moves volumes.
+
+Unsupported claims have their own list, because scripts pass the entries of `volumes` to `fairlead volume backup`.
+"""
 
 from __future__ import annotations
 

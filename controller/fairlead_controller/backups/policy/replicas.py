@@ -1,4 +1,7 @@
-"""Decides which snapshots need a replica: an encrypted copy on a node, which survives the loss of the other server."""
+"""Decides which snapshots need a replica: an encrypted copy on a node, which survives the loss of the other server.
+
+Snapshots are preferably created away from the controller's server, so three control plane nodes normally need none.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The versions of a cluster's CAs and keys. A key has more than one version only during a rotation."""
+"""The versions of a cluster's CAs and keys. A key has more than one version only during a rotation.
+
+A phase changes the roles of the versions in its own transaction, so the planner and the signer read only those roles.
+"""
 
 from __future__ import annotations
 

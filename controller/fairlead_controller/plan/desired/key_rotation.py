@@ -1,7 +1,11 @@
 """The parts of a cluster's desired state that follow the versions of its keys.
 
 A stamp is a digest of key IDs. It is empty while a cluster has only its original keys, so that nothing changes until
-the first rotation. A changed stamp restarts a component that reads its keys only at startup.
+the first rotation. A changed stamp restarts a component that reads its keys only at startup. No component reports a
+reload, so only a restart proves that the component has the new keys.
+
+A renewal needs no restart, because all components reread their certificates. A suffix of the serial number proves a
+renewal without a clock. Old and new CAs cannot cross-sign, because their path length is 0.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Builds the file of the leak guard, which keeps Service and pod traffic off the nodes' default routes.
 
-No task reads the file, so a change replaces no container. See "Leak guard" in the design decisions.
+No task reads the file, so a change replaces no container. The agent's `leak_guard_rules` explains the rules.
 """
 
 from __future__ import annotations

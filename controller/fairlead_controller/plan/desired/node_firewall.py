@@ -1,6 +1,7 @@
 """Builds the files of the node firewall, which closes the components' ports to untrusted clients.
 
-No task reads these files, so a change replaces no container. See "Node firewall" in the design decisions.
+No task reads these files, so a change replaces no container. The controller lists the nodes, because an etcd member
+must connect before it has a Node object.
 """
 
 from __future__ import annotations

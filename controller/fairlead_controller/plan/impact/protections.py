@@ -1,4 +1,7 @@
-"""Keeps the protections that a spec would disable only as a side effect, and lists those that a revision removes."""
+"""Keeps the protections that a spec would disable only as a side effect, and lists those that a revision removes.
+
+A kept protection is written into the stored spec, so that a rollback reproduces it.
+"""
 
 from __future__ import annotations
 

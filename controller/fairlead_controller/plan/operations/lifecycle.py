@@ -15,6 +15,9 @@ or ends the rolling operation, and `advance` changes nothing while it runs.
 API calls and the reconcile loop race for the same cluster. For example, an upgrade can pass its point of no return
 between the plan of an undo and its acceptance. The transitions are therefore pure. A preview calls them on the state
 that it has read, and the acceptance calls them again in its transaction, where `revise` can still refuse.
+
+Approval is separate from a pause, because it can take days, and a repair must not require an irreversible step. A
+failure stops the operation, because an upgrade that was reported as failed must not become irreversible unattended.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Every control plane node gets the drain request among its objects, and one report of success is enough. The request
 stays until the node is healthy again. Its removal uncordons the Node. The next wave starts when every reachable control
-plane node has completed that removal.
+plane node has completed that removal. A sliding window would be faster, but `plan` could not list the waves in advance.
 """
 
 from __future__ import annotations

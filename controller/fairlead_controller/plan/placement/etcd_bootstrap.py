@@ -1,4 +1,7 @@
-"""Builds the peer URLs and `--initial-cluster` settings of new etcd members."""
+"""Builds the peer URLs and `--initial-cluster` settings of new etcd members.
+
+Each member's settings are computed once, so a membership change restarts no other member.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Selects the nodes of a cluster and their roles.
 
 A node keeps its claim and pod CIDR for as long as the spec selects it. A node belongs to at most one cluster. If its
-join token named a cluster, it can join only that one.
+join token named a cluster, it can join only that one. A control plane node stays when its labels change, because labels
+must not change etcd's membership.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 Agents run Helm once for each change ID. A release gets a new ID if its chart or values differ, if it was removed, or if
 it has failed or was changed outside Fairlead. After an etcd restore, a new ID also needs a decision about its hooks.
+Hooks are not idempotent, so an automatic retry would repeat a failed migration forever.
 """
 
 from __future__ import annotations

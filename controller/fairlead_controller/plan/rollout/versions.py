@@ -1,4 +1,7 @@
-"""Reads the versions that components run, and stops a replacement that would downgrade the cluster's data."""
+"""Reads the versions that components run, and stops a replacement that would downgrade the cluster's data.
+
+Each replacement is checked, because a restored database can imply a downgrade that no user requested.
+"""
 
 from __future__ import annotations
 

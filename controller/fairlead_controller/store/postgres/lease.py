@@ -1,7 +1,9 @@
 """Tracks for how long a connection is known to keep its locks.
 
-A standby terminates the leader's connection only after PostgreSQL has seen no statement on it for `FAILOVER_SECONDS`.
-A statement that PostgreSQL confirmed therefore protects the lock for that long, counted from when it was sent.
+A standby terminates the leader's connection only after PostgreSQL has seen no statement on it for `FAILOVER_SECONDS`. A
+statement that PostgreSQL confirmed therefore protects the lock for that long, counted from when it was sent.
+PostgreSQL's own timeouts would miss a client that freezes in a batch. A promoted replica has no locks, so a standby
+waits there until the lease has expired.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@
 - The patch has the revision, and the files and connectivity checks that changed after the base was written.
 
 Each is a serialized `Assignment` message. A changed DNS record writes one shared file and a small patch for each node.
+Agents still receive ordinary assignments. A message for shared files would add a write per node and a second revision,
+and would exclude released agents.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 A revision's files are one JSON document. The document is cut between files and between Kubernetes objects, at places
 that depend on the content. A changed, added or removed object therefore changes only the part around it. A part's ID
-is an HMAC, which does not help to guess the content. The revision's row has the encrypted list of IDs.
+is an HMAC, which does not help to guess the content. The revision's row has the encrypted list of IDs. Unlike
+with deltas, any revision can expire without rewriting another.
 
 Releases up to 0.3.0 stored the whole document in the row. Periodic maintenance converts those rows, because a schema
 migration runs without the encryption key.

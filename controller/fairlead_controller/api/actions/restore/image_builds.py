@@ -1,7 +1,8 @@
 """Selects the image builds for the servers that replace a lost control plane.
 
 A restored controller can have other builds of the same tags. Agents accept only the pinned build, and no spec can be
-applied during a restore, so the restore itself must change the pins.
+applied during a restore, so the restore itself must change the pins. The edition stays, because a new one would change
+settings without a plan.
 """
 
 from __future__ import annotations

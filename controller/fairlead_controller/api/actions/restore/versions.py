@@ -1,4 +1,7 @@
-"""Selects the revision that a cluster runs after a restore, and describes the change of version."""
+"""Selects the revision that a cluster runs after a restore, and describes the change of version.
+
+The snapshot's whole spec is not restored, because it would return removed nodes and access.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,7 @@
 
 The issuer has its own namespace, so that it can write Secrets and Ingresses there and read no other Secret. Disabling
 the add-on keeps that namespace with the account and the certificates, because new ones count toward rate limits.
+Traefik's own resolver fails with several pods, because a challenge can reach another instance.
 """
 
 from __future__ import annotations

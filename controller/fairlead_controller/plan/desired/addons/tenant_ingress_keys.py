@@ -9,6 +9,9 @@ share a key only if the name of one extends the other, as `shop-admin` extends `
   parameters are those Ingresses. A binding can read only one namespace, so each possible `shop` has a binding.
 
 An update can keep the keys that the Ingress already has, so a new namespace blocks no deployment of its neighbor.
+
+Traefik's `safeNaming` option does not cover Ingresses. The policies are never pruned: after the last policy with
+Ingress parameters is deleted, an API server stops watching Ingresses until it restarts.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The container installs the programs on the host and supervises the daemon, which runs in the host's namespaces. Pods
 therefore survive its replacement and a restart of Docker.
+
+A separate image service copies images from Docker when the kubelet requests them, so containerd can be upstream's
+binary. An import by the agent would race with the pod, and would miss `docker load`. The service also pulls from the
+fleet registry, because with a mirror in `hosts.toml`, every pull would wait for an unreachable controller.
 """
 
 from __future__ import annotations

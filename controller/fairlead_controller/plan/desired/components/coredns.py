@@ -1,4 +1,7 @@
-"""CoreDNS, which runs on every node. It binds to the node's address, so 127.0.0.53 and 127.0.0.11 stay free."""
+"""CoreDNS, which runs on every node. It binds to the node's address, so 127.0.0.53 and 127.0.0.11 stay free.
+
+A static pod would depend on the kubelet and the pod network, and would not listen on the node's address.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""kube-proxy, in nftables mode if the kernel supports it and otherwise in iptables mode."""
+"""kube-proxy, in nftables mode if the kernel supports it and otherwise in iptables mode.
+
+The source-built image preloads `nft_compat.c` into Debian 13's `nft`. Debian 12's `nft` would crash on the sets of a
+newer host, and compiling upstream's patched `nft` would slow down the first build.
+"""
 
 from __future__ import annotations
 

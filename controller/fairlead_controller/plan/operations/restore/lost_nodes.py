@@ -1,7 +1,8 @@
 """Plans the cleanup of a former control plane node that a restore left out.
 
 The node's agent first stops every component and sets the etcd data aside, so that lost members cannot form a second
-cluster. It then removes the components and its host changes. The etcd data stays on the server under another name.
+cluster. It then removes the components and its host changes. The etcd data stays on the server under another name. It
+may have writes that the survivors never received.
 """
 
 from __future__ import annotations

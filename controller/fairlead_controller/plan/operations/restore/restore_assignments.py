@@ -1,7 +1,8 @@
 """The desired state of each node in each phase of a restore or a recovery.
 
 Until the switch, a phase only adds to the stopped components. A restore that supersedes another one therefore never
-starts etcd on half-switched data.
+starts etcd on half-switched data. The restored objects are adjusted through a loopback-only API server. Otherwise,
+kubelets would start outdated pods, and removed users would have access.
 """
 
 from __future__ import annotations
