@@ -120,7 +120,7 @@ class CommandHandlers:
         except Exception as error:
             _log.exception("unexpected error in a command from the controller")
             # The text can quote a secret, and users of any role may see the result.
-            result = Result(error=f"Internal error in the agent: {type(error).__name__}. See the agent's log.")
+            result = Result(error=f"Internal error in the agent: {type(error).__name__}.")
         result.id = command.instruction.id
         return result
 

@@ -64,7 +64,7 @@ def format_catalog_entry(recipes: RecipeCatalog, release: str) -> str:
         f'{name}="{recipes.recipes[recipes.resolve_for_release(name, release)].images[0].rpartition(":")[2]}"'
         for name in (ETCD, "coredns", "pause")
     )
-    return f'_build_release("{release}", {", ".join(tags)}),'
+    return f'_build_kubernetes_release("{release}", {", ".join(tags)}),'
 
 
 def _validate_versions(recipes: RecipeCatalog, release: str, etcd: str) -> None:

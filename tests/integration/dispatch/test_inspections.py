@@ -51,7 +51,7 @@ async def test_failed_inspection_is_reported_and_session_continues(
     ):
         node_id = await _wait_for_node_id(server)
         for _ in range(2):
-            with pytest.raises(Refused, match="unexpected failure"):
+            with pytest.raises(Refused, match="RuntimeError"):
                 await server.dispatch.inspections.inspect(node_id, 10, InspectHost())
         assert len(server.events("node-connected")) == 1
 

@@ -35,9 +35,9 @@ SINGLE_ADDON_USERS = {
     "plan/status/progress.py": {"CLUSTER_DNS"},
     "plan/validation/preflight/network.py": {"ingress"},
     "plan/validation/preflight/system.py": {"NETWORK_POLICIES"},
-    "spec/acme_email.py": {"acme"},
+    "offline/validation.py": {"acme"},
     "spec/firewall_rules.py": {"ingress"},
-    "spec/traffic.py": {"ingress"},
+    "offline/traffic.py": {"ingress"},
     "volumes/survey.py": {"LOCAL_STORAGE", "SHARED_STORAGE"},
 }
 """The files that import one add-on's module or name. Prefer a field in `AddonDefinition` to a new entry."""

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from fairlead_agent.upgrade.program_state import ProgramState
 from fairlead_agent.upgrade.record import RECORD_FILE_NAME, Phase, UpgradeFiles
-from fairlead_wire.protocol.agent_files import ENDPOINTS_FILE
 from fairlead_wire.util.atomic_files import read_or_empty, remove_file, write_private
 
 
@@ -18,8 +17,8 @@ class AgentState(ProgramState):
     def __init__(self, directory: Path, state: Path = Path("/var/lib/fairlead")) -> None:
         super().__init__(UpgradeFiles(directory))
         self._state = state
-        self._endpoints = state / ENDPOINTS_FILE
-        self._saved_endpoints = directory / ENDPOINTS_FILE
+        self._endpoints = state / "endpoints.json"
+        self._saved_endpoints = directory / "endpoints.json"
 
     def prepare(self) -> None:
         # A prepared upgrade would create the container with the old address. The agent prepares it again.
