@@ -105,7 +105,7 @@ def _check_apiserver_file(config: ClusterConfig, name: str, text: str) -> Iterat
         return
     try:
         # The API server reads only the first document.
-        document = load_component_file(text, name)
+        document, _ = load_yaml_with_lines(get_first_document(text), name)
     except UnsupportedYamlError:
         return  # only the API server can decide
     except yaml.YAMLError as error:
@@ -120,12 +120,7 @@ def _check_apiserver_file(config: ClusterConfig, name: str, text: str) -> Iterat
         yield from _check_plugin_paths(config.components[APISERVER], document.get("plugins"))
 
 
-def load_component_file(text: str, name: str) -> Any:
-    """Parse a component's configuration file, of which Kubernetes reads only the first document."""
-    return load_yaml_with_lines(_get_first_document(text), name)[0]
-
-
-def _get_first_document(text: str) -> str:
+def get_first_document(text: str) -> str:
     """Return the first YAML document in a text, with tabs replaced in JSON, where only PyYAML rejects them."""
     if text.lstrip().startswith("{"):
         return text.replace("\t", " ")

@@ -14,7 +14,7 @@ from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.settings import get_apiserver_flags
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.spec.file_rules import load_component_file
+from fairlead_controller.spec.file_rules import get_first_document
 from fairlead_wire.kubernetes.encryption import CONFIG_FLAG
 from fairlead_wire.protocol.component_files import get_files_directory
 
@@ -67,4 +67,4 @@ def _read_flag_file(cluster: Cluster, flag: str) -> Any:
     options = cluster.spec.spec.components.get(APISERVER, ComponentOptions())
     path = get_apiserver_flags(cluster.spec.spec)[flag]
     name = path.removeprefix(f"{get_files_directory(APISERVER)}/")
-    return load_component_file(cluster.files[options.files[name]], name)
+    return yaml.safe_load(get_first_document(cluster.files[options.files[name]]))

@@ -183,7 +183,7 @@ def test_malformed_own_file_is_left_to_the_api_server(text):
     assert not [*list_dropped_keys(build_with_file("encryption-provider-config", text), build_cluster())]
 
 
-def test_dropped_key_is_found_in_a_file_that_ends_with_a_separator() -> None:
-    [text] = build_with_keys(first="c2VjcmV0").files.values()
-    old = build_with_file("encryption-provider-config", f"{yaml.safe_dump(yaml.safe_load(text))}---\n")
-    assert [*list_dropped_keys(old, build_cluster())]
+@pytest.mark.parametrize("ending", ["---\n", "- providers: *shared\n"])
+def test_dropped_key_is_found_in_any_valid_file(ending):
+    text = "resources:\n- providers: &shared [{secretbox: {keys: [{name: first, secret: c2VjcmV0}]}}]\n"
+    assert [*list_dropped_keys(build_with_file("encryption-provider-config", text + ending), build_cluster())]

@@ -250,7 +250,7 @@ class NodeBackups:
 
     async def _announce(self, holders: Mapping[str, Endpoint]) -> None:
         state = replace(self._state, holders=holders, restored_copy="")
-        if state != read_intact_state(self._config.data_dir):
+        if state != self._state or read_intact_state(self._config.data_dir) is None:
             await run_shielded(asyncio.to_thread(write_state, self._config.data_dir, state))
         self._state = state
         self._dispatch.endpoints.set_holders(tuple(holders.values()))
