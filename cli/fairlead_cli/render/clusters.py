@@ -53,6 +53,8 @@ def format_cluster(cluster: clusters_pb2.Cluster, warnings: Sequence[concerns_pb
         ]
     )
     operation = cluster.phased_operation
+    if get_rolling_state(operation) == "paused":  # the operation's own section explains a pause
+        warnings = [warning for warning in warnings if warning.code != "rollout-paused"]
     sections = [
         summary,
         format_restore_summary(cluster),

@@ -53,7 +53,8 @@ def _record_controller_error(errors: list[str], event: MutableMapping[str, Any])
         import sys
 
         error = sys.exc_info()[1]
-    if not isinstance(error, FairleadError):
+    # The supervisor logs a `FairleadError`, such as a full database, with its next step instead of a traceback.
+    if not isinstance(error, FairleadError) and "next_step" not in event:
         errors.append(f"the controller logged: {event.get('event')}{_format_traceback(error)}")
     raise structlog.DropEvent
 

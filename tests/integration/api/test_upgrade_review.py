@@ -186,7 +186,9 @@ def test_paused_and_stopped_upgrade_is_shown_everywhere(lab, beside, fairlead):
         assert f'kind="upgrade",phase="await-finalize",state="{state}"' in metrics
         assert 'restore_running{cluster="lab"} 0' in metrics
         parts = TEMPLATES.get_template("parts/cluster.html").module
-        assert f"The upgrade is {state}" in parts.rolling(call(beside, lambda client: client.get()))
+        card = parts.rolling(call(beside, lambda client: client.get()))
+        assert 'class="note"' not in card  # the dashboard shows the concern above the card
+        assert "Warning: The upgrade" not in fairlead("cluster", "show", "lab").out
 
     start_in_phase(beside, fairlead, "apiservers")
     result = fairlead(*APPLY)
