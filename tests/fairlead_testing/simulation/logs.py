@@ -54,7 +54,8 @@ def _record_controller_error(errors: list[str], event: MutableMapping[str, Any])
 
         error = sys.exc_info()[1]
     # The supervisor logs a `FairleadError`, such as a full database, with its next step instead of a traceback.
-    if not isinstance(error, FairleadError) and "next_step" not in event:
+    is_restart = event.get("event") == "background task failed, restarting" and "next_step" in event
+    if not isinstance(error, FairleadError) and not is_restart:
         errors.append(f"the controller logged: {event.get('event')}{_format_traceback(error)}")
     raise structlog.DropEvent
 

@@ -250,7 +250,8 @@ class NodeBackups:
 
     async def _announce(self, holders: Mapping[str, Endpoint]) -> None:
         state = replace(self._state, holders=holders, restored_copy="")
-        if state != self._state or read_intact_state(self._config.data_dir) is None:
+        stored = read_intact_state(self._config.data_dir)
+        if state != self._state or stored is None or stored.holders != holders:
             await run_shielded(asyncio.to_thread(write_state, self._config.data_dir, state))
         self._state = state
         self._dispatch.endpoints.set_holders(tuple(holders.values()))
