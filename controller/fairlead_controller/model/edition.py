@@ -44,6 +44,8 @@ class Edition(IntEnum):
     """A tenant cannot share or refer to another namespace's objects in Traefik. No container changes."""
     LEAK_GUARD = 14
     """Agents keep Service and pod traffic off the default route. No container changes."""
+    APPLICATION_UPTIME = 15
+    """Pods leave a failed node sooner, the ingress retries and changes without an outage, and reserves are larger."""
 
 
 LATEST_EDITION = max(Edition)
