@@ -51,6 +51,17 @@ def test_default_periods_never_make_the_users_settings_invalid(options):
     assert settings.keys() <= options.get("config", {}).keys()
 
 
+def test_pods_leave_a_failed_node_sooner_from_their_edition_unless_the_user_sets_the_time():
+    def list_tolerations(cluster):
+        task = create_world(cluster).assignments["id-lab-1"].find_task("kube-apiserver")
+        return {arg.removeprefix("--default-") for arg in task.args if "toleration" in arg}
+
+    longer = {"kube-apiserver": {"args": {"default-not-ready-toleration-seconds": "90"}}}
+    assert not list_tolerations(replace(build_cluster(), edition=Edition.LEAK_GUARD))
+    assert list_tolerations(build_cluster()) == {"not-ready-toleration-seconds=30", "unreachable-toleration-seconds=30"}
+    assert "not-ready-toleration-seconds=90" in list_tolerations(build_cluster(components=longer))
+
+
 def test_registrys_own_settings_precede_the_users_default_from_their_edition():
     def list_directories(edition):
         cluster = replace(build_cluster(runtime="containerd"), edition=edition)

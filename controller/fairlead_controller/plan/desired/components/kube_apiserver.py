@@ -47,6 +47,8 @@ WATCH_GRACE_PERIOD = "5s"
 Without it, watches keep the process alive with its port closed until it is killed, which adds 30 seconds of outage to
 each replacement.
 """
+TOLERATION_SECONDS = 30
+"""How long a pod stays on a failed node before it is replaced. Kubernetes' default is 300 seconds."""
 SIGNING_KEY = f"{paths.SERVICE_ACCOUNT}/sa.key"
 VERIFYING_KEY = f"{paths.SERVICE_ACCOUNT}/sa.pub"
 NODE_RESTRICTION = "NodeRestriction"
@@ -169,6 +171,16 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
             if node.edition >= Edition.ORDINARY_SERVERS
             else {}
         ),
+        **_build_toleration_flags(node),
+    }
+
+
+def _build_toleration_flags(node: NodeContext) -> dict[str, str]:
+    if node.edition < Edition.APPLICATION_UPTIME:
+        return {}
+    return {
+        "default-not-ready-toleration-seconds": str(TOLERATION_SECONDS),
+        "default-unreachable-toleration-seconds": str(TOLERATION_SECONDS),
     }
 
 
