@@ -12,6 +12,9 @@ from fairlead_wire.util.hosts import is_host, split_address
 # The credentials with which the agent on a control plane node applies objects. See fairlead_controller.plan.paths.
 APISERVER_CLIENT_CERTIFICATE = "/etc/kubernetes/pki/agent/client.crt"
 APISERVER_CA = "/etc/kubernetes/pki/authorities/ca.crt"
+API_PROXY_PORT = 7443
+FLANNEL_CLIENT_CERTIFICATE = "/etc/kubernetes/pki/flannel/client.crt"
+KUBELET_CLIENT_CERTIFICATE = "/etc/kubernetes/pki/kubelet/client.crt"
 # The paths and endpoint that etcd's tools use inside its container.
 ETCD_DIRECTORY = "/var/lib/etcd"
 ETCD_DATA_DIRECTORY = f"{ETCD_DIRECTORY}/data"

@@ -39,11 +39,14 @@ from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
 from fairlead_agent.components.shutdown_pods import delete_shutdown_pods_forever
 from fairlead_agent.config import (
+    API_PROXY_PORT,
     APISERVER_CA,
     APISERVER_CLIENT_CERTIFICATE,
     ETCD_CA,
     ETCD_CERTIFICATE,
     ETCD_DIRECTORY,
+    FLANNEL_CLIENT_CERTIFICATE,
+    KUBELET_CLIENT_CERTIFICATE,
     AgentSettings,
     get_agent_version,
     parse_settings,
@@ -96,6 +99,7 @@ from fairlead_agent.loop import AgentLoop, Clock
 from fairlead_agent.machine.restore.stopping import APISERVER
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.pod_network.endpoint import PodNetworkEndpoint
+from fairlead_agent.pod_network.exclusion.reconciler import NodeExclusion
 from fairlead_agent.pod_network.ingress_check import IngressMonitor
 from fairlead_agent.pod_network.repair.portmap import find_portmap
 from fairlead_agent.pod_network.repair.reconciler import PodNetworkRepair
@@ -235,6 +239,7 @@ def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Wo
         "boot leak guard": partial(agent.leak_guard.keep_saved, agent.boot_leak_guard),
         "pod firewall": agent.pod_firewall.run,
         "pod network repair": agent.network_repair.run,
+        "node exclusion": agent.exclusion.run,
         "ingress check": agent.ingress.run,
         "terminated pod cleanup": partial(delete_shutdown_pods_forever, agent.apiserver, get_state),
         "containerd settings": partial(agent.containerd.keep_settings, get_state),
@@ -267,6 +272,7 @@ class _Agent:
     pod_firewall: PodFirewallReconciler
     containerd: HostContainerd
     network_repair: PodNetworkRepair
+    exclusion: NodeExclusion
     ingress: IngressMonitor
     apiserver: HttpClient
 
@@ -509,6 +515,11 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
         listeners = [address for item in book.known.candidates for address in (item.fleet, item.enrollment)]
         return (*(listeners or arguments), *sources.current.registries[-1:])
 
+    def connect_as(certificate: str) -> HttpCalls:
+        """Connect to any API server with the identity of one of this node's components."""
+        endpoint = Endpoint("127.0.0.1", API_PROXY_PORT, ca=APISERVER_CA, certificate=certificate)
+        return exit_stack.enter_context(closing(HttpCalls(endpoint, paths, "exclusion", threads=1)))
+
     firewall = PodFirewallReconciler(paths, loop.get_persistent_state, list_controller_endpoints, loop.report_condition)
     leak_guard = LeakGuard(lambda: loop.get_persistent_state().assignment, list_controller_endpoints)
     return _Agent(
@@ -531,6 +542,12 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
         firewall,
         containerd,
         PodNetworkRepair(paths, loop, partial(find_portmap, user_docker), leak_guard),
+        NodeExclusion(
+            connect_as(FLANNEL_CLIENT_CERTIFICATE),
+            connect_as(KUBELET_CLIENT_CERTIFICATE),
+            lambda: loop.view,
+            loop.emit_event,
+        ),
         IngressMonitor(AttachmentReader(paths), reader.find_address, loop.report_condition),
         apiserver,
     )

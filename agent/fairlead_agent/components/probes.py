@@ -20,8 +20,10 @@ from fairlead_agent.http_client import decode_object, extract_error_message, sho
 from fairlead_agent.machine.instructions import PROBE_TIMEOUT_SECONDS
 from fairlead_agent.machine.liveness import KUBELET_HEALTH_PORT
 from fairlead_agent.machine.outcomes import NodeStatus
+from fairlead_agent.pod_network.exclusion.verdict import list_network_marks
 from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
-from fairlead_wire.protocol.conditions import MISSING_CNI, NODE_CONDITIONS, TAINTS, join_items
+from fairlead_wire.protocol.conditions import MISSING_CNI, NODE_CONDITIONS, NODE_EXCLUDED, TAINTS, join_items
+from fairlead_wire.protocol.node_exclusion import CONDITION_REASON, REPORT_LABEL
 from fairlead_wire.protocol.task import Probe, ProbeKind
 
 _FLANNEL_ANNOTATION_SUFFIX = "backend-data"
@@ -190,13 +192,19 @@ def parse_node_status(body: str) -> NodeStatus | None:
     leases = [
         value for key, value in metadata.get("annotations", {}).items() if key.endswith(_FLANNEL_ANNOTATION_SUFFIX)
     ]
+    marks = list_network_marks(node)
     return NodeStatus(
         uid=metadata["uid"],
         has_pod_cidr=bool(spec.get("podCIDR")),
         has_flannel_lease=bool(leases),
-        conditions={**_read_conditions(node), TAINTS: join_items(_list_user_taints(spec))},
+        conditions={
+            **_read_conditions(node),
+            TAINTS: join_items(_list_user_taints(spec)),
+            NODE_EXCLUDED: CONDITION_REASON if marks - {REPORT_LABEL} else "",
+        },
         wireguard_key=next((match[1] for lease in leases if (match := _WIREGUARD_KEY.search(lease))), ""),
         tunnel_address=_read_tunnel_address(metadata.get("annotations", {})),
+        network_marks=marks,
     )
 
 
@@ -210,7 +218,9 @@ def _read_tunnel_address(annotations: Mapping[str, str]) -> str:
 def _read_conditions(node: Mapping[str, Any]) -> dict[str, str]:
     """Return the message of each monitored Node condition, which is empty if the condition is not active."""
     conditions = node.get("status", {}).get("conditions", ())
-    active = {condition["type"]: condition for condition in conditions if condition["status"] == "True"}
+    active = {
+        item["type"]: item for item in conditions if item["status"] == "True" and item.get("reason") != CONDITION_REASON
+    }
     messages = {name: _describe_condition(active[name]) if name in active else "" for name in NODE_CONDITIONS}
     lacks_cni = any(item["type"] == "Ready" and item.get("message", "").startswith(_NO_CNI) for item in conditions)
     return {**messages, MISSING_CNI: _NO_CNI if lacks_cni else ""}

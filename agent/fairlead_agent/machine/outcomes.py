@@ -23,6 +23,8 @@ class NodeStatus:
 
     `wireguard_key`, `tunnel_address`: the public key and the IP address that other nodes read from flannel's
     annotations. The address is empty if a user has set it.
+
+    `network_marks`: the labels and the condition reason of `node_exclusion` that the Node has.
     """
 
     uid: str = ""
@@ -31,6 +33,7 @@ class NodeStatus:
     conditions: Mapping[str, str] = field(default_factory=dict)
     wireguard_key: str = ""
     tunnel_address: str = ""
+    network_marks: frozenset[str] = frozenset()
 
     @property
     def lacks_cni(self) -> bool:

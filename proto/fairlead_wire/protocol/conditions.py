@@ -46,6 +46,9 @@ BOOT_FIREWALL = "boot-firewall"
 POD_NETWORK_REPAIR = "pod-network-repair"
 """The message lists the rules, routes and sysctls that are still missing after several repairs, and any error."""
 
+NODE_EXCLUDED = "node-excluded"
+"""The agent's own Node has the label or the condition of `node_exclusion`. `NETWORK_UNAVAILABLE` omits that one."""
+
 INGRESS_HOST_PORTS = "ingress-host-ports"
 """The message lists the host ports that do not reach the node's ingress controller, although that pod responds."""
 

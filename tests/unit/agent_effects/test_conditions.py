@@ -298,7 +298,7 @@ async def test_the_kubelet_probe_reports_conditions_without_failing(tmp_path: Pa
     finally:
         for resource in (prober, kubelet, apiserver):
             resource.close()
-    inactive = dict.fromkeys((*conditions.NODE_CONDITIONS, conditions.TAINTS), "")
+    inactive = dict.fromkeys((*conditions.NODE_CONDITIONS, conditions.TAINTS, conditions.NODE_EXCLUDED), "")
     assert result.healthy
     assert result.node == NodeStatus(
         "first", True, True, {**inactive, conditions.MISSING_CNI: "", condition: "it applies"}

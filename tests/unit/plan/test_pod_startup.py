@@ -40,6 +40,7 @@ def collect_concerns(world: World) -> list[tuple[str, tuple[str, ...]]]:
         (conditions.MEMORY_PRESSURE, "pressure"),
         (conditions.PID_PRESSURE, "pressure"),
         (conditions.NETWORK_UNAVAILABLE, "network"),
+        (conditions.NODE_EXCLUDED, "network"),
         (FOREIGN_CNI, "cni"),
     ],
 )

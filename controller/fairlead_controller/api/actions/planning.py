@@ -28,6 +28,7 @@ from fairlead_controller.plan.desired.addons.custom_resources import inherit_def
 from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.impact.network import (
+    list_exclusion_notes,
     list_firewall_notes,
     list_leak_guard_notes,
     list_network_notes,
@@ -202,6 +203,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
         *list_network_notes(candidate),
         *list_firewall_notes(newest, candidate, state.fleet),
         *list_leak_guard_notes(newest, candidate, state.fleet),
+        *list_exclusion_notes(newest, candidate),
         *list_zone_notes(newest, candidate),
     )
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet), *network_notes))

@@ -12,7 +12,7 @@ from fairlead_controller.plan.desired.addons.registry import build_addon_objects
 from fairlead_controller.plan.desired.certificates import build_agent_cert
 from fairlead_controller.plan.desired.components.component_spec import build_ca_files
 from fairlead_controller.plan.desired.components.registry import build_components
-from fairlead_controller.plan.desired.connectivity_checks import build_checks
+from fairlead_controller.plan.desired.connectivity_checks import build_checks, has_node_exclusion
 from fairlead_controller.plan.desired.context import (
     ClusterContext,
     NodeContext,
@@ -52,6 +52,7 @@ from fairlead_wire.protocol.assignment import (
 from fairlead_wire.protocol.etcd_members import MembershipChange, encode_change
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.interning import intern_assignment, intern_entries
+from fairlead_wire.protocol.node_exclusion import SWITCH_FILE
 from fairlead_wire.protocol.node_firewall import NodeAddresses
 
 
@@ -125,6 +126,8 @@ def _compute_assignments(
     )
     if has_leak_guard(cluster):
         files += (build_leak_guard_file(cluster, nodes),)
+    if has_node_exclusion(cluster):
+        files += (SWITCH_FILE,)
     requests = (
         (id, (node, bases[id], files, zones, objects.select(node), checks.get(node.name, ()), list_actions(id, node)))
         for id, node in contexts.items()

@@ -11,6 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address
 
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import addresses, ports
 from fairlead_controller.plan.desired.components import coredns
 from fairlead_controller.plan.desired.context import NodeContext
@@ -48,6 +50,11 @@ TARGET_DESCRIPTIONS = {
     KUBELET: "the kubelet on ",
 }
 """The target of each kind of check, for messages. The other node's name is appended."""
+
+
+def has_node_exclusion(cluster: Cluster) -> bool:
+    """Return whether agents exclude a node that alone fails the checks between nodes. A custom CNI has none."""
+    return cluster.edition >= Edition.APPLICATION_UPTIME and not cluster.spec.spec.network.has_custom_cni
 
 
 def get_target_node(check_name: str) -> str:

@@ -10,6 +10,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import ports
+from fairlead_controller.plan.desired.connectivity_checks import has_node_exclusion
 from fairlead_controller.plan.desired.leak_guard import has_leak_guard, list_guarded_cidrs
 from fairlead_controller.plan.desired.node_firewall import can_enforce_firewall, has_node_firewall
 from fairlead_controller.plan.desired.node_ports import list_node_ports
@@ -85,6 +86,19 @@ def list_leak_guard_notes(previous: Cluster | None, cluster: Cluster, fleet: Fle
     )
     if outdated := [node.name for node in members if Capability.LEAK_GUARD not in node.facts.capabilities]:
         yield f"Network: on {join_names(outdated)}, the leak guard takes effect only after `fairlead agents upgrade`."
+
+
+def list_exclusion_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
+    """Yield a note for an existing cluster whose agents start or stop excluding nodes with a broken pod network."""
+    if previous is None or has_node_exclusion(previous) == has_node_exclusion(cluster):
+        return
+    if not has_node_exclusion(cluster):
+        yield "Network: a node whose pods cannot reach other nodes keeps its pods and its traffic."
+        return
+    yield (
+        "Network: if one node's pods cannot reach other nodes for about a minute, its agent stops the node's ingress "
+        "and deletes the pods that a controller recreates, with their emptyDir data. Older agents do not."
+    )
 
 
 def list_zone_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:

@@ -63,6 +63,7 @@ def find_startup_blockers(state: ClusterState) -> Iterator[Concern]:
     for name, observed in _list_reachable_nodes(facts):
         member = MemberFacts(name, Assignment(), observed, is_changing=True)
         yield from check_node_conditions(member)
+        yield from check_exclusion(member)
         yield from check_cni_config(member)
 
 
@@ -103,6 +104,22 @@ def check_node_conditions(facts: MemberFacts) -> Iterator[Concern]:
             reason = _describe_condition(node, name)
             cause = cause.format(message=observation.message.rstrip("."))
             yield Concern((node,), subject, reason, cause, fix.format(node=node), observation.observed_ms / 1000)
+
+
+def check_exclusion(facts: MemberFacts) -> Iterator[Concern]:
+    """Report a node that gets no pods and no traffic, because its pods cannot reach other nodes."""
+    node = facts.name
+    if observation := get_active_condition(facts.observed, conditions.NODE_EXCLUDED):
+        yield Concern(
+            (node,),
+            NETWORK,
+            f"{node} is excluded: it gets no new pods and no ingress traffic, and pods that need its volumes are "
+            "pending.",
+            f"Pods on {node} could not reach other nodes, while those nodes could reach each other.",
+            f"Run `fairlead node check {node}`, and repair its network. The node returns automatically within a "
+            "minute.",
+            observation.observed_ms / 1000,
+        )
 
 
 def check_admission(facts: HealthFacts) -> Iterator[Concern]:

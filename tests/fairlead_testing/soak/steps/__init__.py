@@ -1,5 +1,6 @@
 """All steps of the soak test. Each module ends with its `STEPS`."""
 
-from fairlead_testing.soak.steps import faults, maintenance, restores, rotations, servers, upgrades
+from fairlead_testing.soak.steps import faults, maintenance, pod_network, restores, rotations, servers, upgrades
 
-STEPS = [step for module in (upgrades, maintenance, rotations, restores, servers, faults) for step in module.STEPS]
+_MODULES = (upgrades, maintenance, rotations, restores, servers, faults, pod_network)
+STEPS = [step for module in _MODULES for step in module.STEPS]
