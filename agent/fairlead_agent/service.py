@@ -31,7 +31,7 @@ from fairlead_agent.components.listing import ObjectLister
 from fairlead_agent.components.liveness_probes import HostLivenessProber
 from fairlead_agent.components.managed_objects import ObjectRouter
 from fairlead_agent.components.objects import KubernetesApplier
-from fairlead_agent.components.probes import HostProber
+from fairlead_agent.components.probes import HostProber, has_flannel_lease
 from fairlead_agent.components.restore.etcd_data import HostEtcdData
 from fairlead_agent.components.restore.etcdutl import ContainerEtcdutl
 from fairlead_agent.components.restore.former_member import FormerMemberMonitor, query_peer
@@ -518,8 +518,9 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
     def connect_as(certificate: str) -> HttpCalls:
         """Connect to any API server with the identity of one of this node's components."""
         endpoint = Endpoint("127.0.0.1", API_PROXY_PORT, ca=APISERVER_CA, certificate=certificate)
-        return exit_stack.enter_context(closing(HttpCalls(endpoint, paths, "exclusion", threads=1)))
+        return exit_stack.enter_context(closing(HttpCalls(endpoint, paths, "pod-network", threads=1)))
 
+    as_flannel = connect_as(FLANNEL_CLIENT_CERTIFICATE)
     firewall = PodFirewallReconciler(paths, loop.get_persistent_state, list_controller_endpoints, loop.report_condition)
     leak_guard = LeakGuard(lambda: loop.get_persistent_state().assignment, list_controller_endpoints)
     return _Agent(
@@ -541,13 +542,10 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
         BootFirewall(host, paths, unit=LEAK_GUARD_UNIT),
         firewall,
         containerd,
-        PodNetworkRepair(paths, loop, partial(find_portmap, user_docker), leak_guard),
-        NodeExclusion(
-            connect_as(FLANNEL_CLIENT_CERTIFICATE),
-            connect_as(KUBELET_CLIENT_CERTIFICATE),
-            lambda: loop.view,
-            loop.emit_event,
+        PodNetworkRepair(
+            paths, loop, partial(find_portmap, user_docker), leak_guard, partial(has_flannel_lease, as_flannel)
         ),
+        NodeExclusion(as_flannel, connect_as(KUBELET_CLIENT_CERTIFICATE), lambda: loop.view, loop.emit_event),
         IngressMonitor(AttachmentReader(paths), reader.find_address, loop.report_condition),
         apiserver,
     )

@@ -16,7 +16,7 @@ import urllib3
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile, describe_connection_error
 from fairlead_agent.effects import ProbeResult
 from fairlead_agent.host.paths import HostPaths
-from fairlead_agent.http_client import decode_object, extract_error_message, shorten_to_line
+from fairlead_agent.http_client import JSON_TYPE, HttpClient, decode_object, extract_error_message, shorten_to_line
 from fairlead_agent.machine.instructions import PROBE_TIMEOUT_SECONDS
 from fairlead_agent.machine.liveness import KUBELET_HEALTH_PORT
 from fairlead_agent.machine.outcomes import NodeStatus
@@ -180,6 +180,13 @@ def _describe_http_failure(url: str, status: int, body: str) -> str:
     if status == 0:
         return f"{url} is not responding: {shorten_to_line(body)}"
     return f"{url} returned HTTP {status}: {extract_error_message(body)}"
+
+
+async def has_flannel_lease(calls: HttpClient, name: str) -> bool:
+    """Return whether a Node is known to have all that other nodes' flannel needs for a route to its pods."""
+    status, body = await calls.request("GET", f"/api/v1/nodes/{name}", None, JSON_TYPE)
+    node = parse_node_status(body) if status == 200 else None
+    return node is not None and node.has_flannel_lease and node.has_pod_cidr
 
 
 def parse_node_status(body: str) -> NodeStatus | None:

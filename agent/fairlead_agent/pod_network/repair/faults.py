@@ -189,6 +189,15 @@ def _check_peer_routes(node_cidr: Cidr, state: NetworkState) -> Iterator[Fault]:
             yield Fault("the routes to other nodes", RunIp((f"route add {cidr} via {peer} dev {interface} onlink",)))
 
 
+def list_unknown_peers(required: Requirements, state: NetworkState, targets: Mapping[str, str]) -> list[str]:
+    """Return the nodes for which a running flannel has no VXLAN peer. `targets` has a pod IP address of each node."""
+    if required.node_cidr is None or required.overlay is not VXLAN or FLANNEL not in required.baselines:
+        return []
+    prefix = required.node_cidr.prefixlen
+    cidrs = {node: ip_network((address, prefix), strict=False) for node, address in targets.items()}
+    return [node for node, cidr in cidrs.items() if cidr.network_address not in state.peers]
+
+
 def _check_pod_interface(pod: Attachment, state: NetworkState) -> Iterator[Fault]:
     """Check the link state, the address and the route that the ptp plugin has set."""
     commands = [f"link set dev {pod.interface} up"] if pod.interface in state.down_interfaces else []

@@ -46,6 +46,7 @@ from fairlead_agent.pod_network.repair.faults import (
     RestartComponent,
     RunIp,
     find_faults,
+    list_unknown_peers,
 )
 from fairlead_agent.pod_network.repair.portmap import map_host_ports
 from fairlead_agent.pod_network.repair.schedule import (
@@ -98,7 +99,10 @@ class _Baseline:
 
 
 class PodNetworkRepair:
-    """Keeps the host's part of the pod network working. `find_portmap` returns the plugin's command for a runtime."""
+    """Keeps the host's part of the pod network working.
+
+    `find_portmap` returns the plugin's command for a runtime. `has_lease` checks that a node has a flannel lease.
+    """
 
     def __init__(
         self,
@@ -106,10 +110,12 @@ class PodNetworkRepair:
         machine: StateMachine,
         find_portmap: Callable[[str], Awaitable[Sequence[str]]],
         leak_guard: LeakGuard | None = None,
+        has_lease: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
         self._paths = paths
         self._machine = machine
         self._find_portmap = find_portmap
+        self._has_lease = has_lease
         self._attachments = AttachmentReader(paths)
         self._baselines: dict[str, _Baseline] = {}
         self._pending: dict[Repair, PendingRepair] = {}
@@ -172,12 +178,26 @@ class PodNetworkRepair:
             has_host_ports = any(pod.port_mappings for pod in required.pods)
             state = states[cidr.version] = await read_network_state(cidr, has_host_ports=has_host_ports)
             intact = {name: item.states.get(cidr.version) for name, item in self._baselines.items()}
-            faults += find_faults(replace(required, baselines={name: intact.get(name) for name in processes}), state)
+            checked = replace(required, baselines={name: intact.get(name) for name in processes})
+            faults += find_faults(checked, state)
+            faults += await self._find_missed_peers(view, checked, state)
         repairs = {fault.repair for fault in faults}
         for name, process in processes.items():
             if states and RestartComponent(name) not in repairs:
                 self._baselines[name] = _Baseline(process, states)
         return faults
+
+    async def _find_missed_peers(self, view: View, required: Requirements, state: NetworkState) -> list[Fault]:
+        """Return a fault if flannel has missed a node that this node probes. flannel lists all nodes at its start."""
+        targets = {
+            check.name.partition("/")[2]: check.host
+            for check in view.assignment.questions
+            if check.port == CONNECTIVITY_CHECK_PORT and ip_address(check.host).version == state.version
+        }
+        for node in list_unknown_peers(required, state, targets):
+            if self._has_lease is not None and await self._has_lease(node):
+                return [Fault(f"the route to the pods on {node}", RestartComponent(FLANNEL))]
+        return []
 
     def _read_requirements(self, view: View, runtime: str) -> dict[Cidr, Requirements]:
         """Return the requirements for each of the cluster's pod CIDRs, or none before flannel's first start."""
