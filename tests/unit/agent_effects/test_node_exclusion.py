@@ -76,6 +76,7 @@ async def test_a_broken_node_is_excluded_and_returns_after_the_repair(count):
         (5, "23", "", "23"),
         (3, "", "2", ""),
         (3, "", "13", ""),
+        (8, "", "345", ""),
     ],
 )
 async def test_only_a_minority_with_a_witness_is_excluded(count, broken, stopped, expected):
