@@ -97,16 +97,23 @@ class ExclusionCluster:
     def excluded(self):
         """The nodes with the label. Exactly these must have the taint."""
         nodes = self.api.nodes.items()
-        labeled = {name for name, node in nodes if EXCLUDED_LABEL in node["metadata"]["labels"]}
-        assert labeled == {name for name, node in nodes if TAINT_KEY in str(node["spec"]["taints"])}
+        labeled = {name for name, node in nodes if EXCLUDED_LABEL in node["metadata"].get("labels", {})}
+        assert labeled == {name for name, node in nodes if TAINT_KEY in str(node["spec"])}
         return labeled
+
+    def list_clients(self):
+        """Return the clients with the identities of flannel and the kubelet."""
+        return self.api, self.api
+
+    async def run_controllers(self):
+        """Update `api.nodes` after a step. The fake API server needs nothing."""
 
     def restart_agent(self, name):
         assignment = self.assignments[name]
         address = next(check.source for check in assignment.questions if check.source)
         self.views[name] = View(PersistentState(assignment), pod_address=address)
         self.agents[name] = NodeExclusion(
-            self.api, self.api, lambda: self.views[name], lambda kind, _: self.events.append(kind)
+            *self.list_clients(), lambda: self.views[name], lambda kind, _: self.events.append(kind)
         )
 
     async def run(self, seconds):
@@ -116,6 +123,7 @@ class ExclusionCluster:
             for name in sorted(self.agents.keys() - self.stopped):
                 self._observe(name, now)
                 await self.agents[name].reconcile(now)
+            await self.run_controllers()
             self.ever_excluded |= self.excluded
 
     def _observe(self, name, now):

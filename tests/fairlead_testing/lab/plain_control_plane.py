@@ -72,8 +72,8 @@ def _run_servers(release: str, pki: Path, work: Path, flags: Sequence[str]) -> I
         *flags,
     )
     with ExitStack() as stack:
-        _issue_certificate(work / "etcd", pki / "etcd")
-        _issue_certificate(work / "admin", pki)
+        issue_certificate(work / "etcd", pki / "etcd")
+        issue_certificate(work / "admin", pki)
         log = stack.enter_context((work / "log").open("w"))
         stack.callback(lambda: print((work / "log").read_text()[-3000:]))
         for command in (etcd, apiserver):
@@ -93,11 +93,11 @@ def _run_servers(release: str, pki: Path, work: Path, flags: Sequence[str]) -> I
         yield api
 
 
-def _issue_certificate(stem: Path, ca_directory: Path) -> None:
-    """Write a certificate that is valid both for a local server and for an admin."""
+def issue_certificate(stem: Path, ca_directory: Path, subject: str = "/O=system:masters/CN=admin") -> None:
+    """Write a certificate that is valid both for a local server and for a client."""
     _run(
         *_NEW_CERTIFICATE,
-        *("-CA", ca_directory / "ca.crt", "-CAkey", ca_directory / "ca.key", "-subj", "/O=system:masters/CN=admin"),
+        *("-CA", ca_directory / "ca.crt", "-CAkey", ca_directory / "ca.key", "-subj", subject),
         *("-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"),
         *("-keyout", f"{stem}.key", "-out", f"{stem}.crt"),
     )
