@@ -45,6 +45,7 @@ print_facts() {
   [ -d /var/lib/etcd/data/member ] && echo has_etcd_data=1
   echo "node_id=$(read_identity node_id)"
   echo "node_fleet=$(read_identity fleet_id)"
+  [ -e "$agent_dir/policy.json" ] && echo has_node_policy=1
   echo "agent_state=$(inspect_container fairlead-agent '{{.State.Status}}')"
   [ -e "$unit_dir/fairlead-agent.service" ] && echo has_agent_unit=1
   print_controller_facts

@@ -75,7 +75,8 @@ PolicyOption = Annotated[
     typer.Option(
         "--node-policy",
         metavar="FILE",
-        help='Node policy for new nodes that have none, such as {"docker": "full"}. Default: the built-in policy.',
+        help='Node policy for new nodes that have none, such as {"docker": "full", "reboot": true}. '
+        'Default: {"reboot": true}.',
     ),
 ]
 SkipCheckOption = Annotated[

@@ -45,6 +45,7 @@ class ServerFacts(BaseModel, frozen=True):
     has_etcd_data: bool = False
     node_id: str = ""
     node_fleet: str = ""
+    has_node_policy: bool = False
     has_agent_unit: bool = False
     agent_state: str = ""
     has_controller_data: bool = False

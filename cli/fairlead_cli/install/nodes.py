@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -21,7 +22,7 @@ from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.cidrs import read_used_networks
 from fairlead_cli.install.connections import check_connections, explain_disconnection, find_network, read_topology
 from fairlead_cli.install.exposure import add_network_preview, check_wireguard
-from fairlead_cli.install.facts import Server
+from fairlead_cli.install.facts import Server, ServerFacts
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.install.replacement import RolledBack, set_agent_controller
@@ -33,6 +34,7 @@ from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
 
 PLACEMENT_SECONDS = 15.0
 NODES_NOT_ENROLLED = 2
+NEW_SERVER_POLICY = '{"reboot": true}'
 
 
 @dataclass(frozen=True)
@@ -41,6 +43,12 @@ class JoinOptions:
 
     labels: Mapping[str, str] = field(default_factory=dict)
     policy: str = ""
+
+    def choose_policy(self, facts: ServerFacts) -> str:
+        """Return the node policy to write on a server, or "". A server that is already a node gets no default."""
+        if facts.has_node_policy:
+            return ""
+        return self.policy or ("" if facts.node_id else NEW_SERVER_POLICY)
 
 
 def add_docker_step(plan: Plan, server: Server) -> str:
@@ -68,6 +76,8 @@ def add_agent_step(plan: Plan, server: Server, access: FleetAccess, options: Joi
             report("waiting for the agent to connect")
         return _wait_for_agent(server, access)
 
+    if not has_joined and json.loads(options.choose_policy(facts) or "{}").get("reboot") is True:
+        plan.changes.setdefault(host.name, []).append("write a node policy that allows `fairlead node reboot`")
     change = "" if has_joined else f"start the agent, and join as node {facts.hostname}"
     return plan.add(f"Agent on {host.name}", join, *after, on=host.name, change=change)
 
@@ -108,7 +118,7 @@ def _start_agent(server: Server, access: FleetAccess, options: JoinOptions, repo
     if server.is_address_pinned:
         command += f" --address {shlex.quote(server.node_address)}"
     try:
-        server.host.change(report, "start_agent", options.policy, command)
+        server.host.change(report, "start_agent", options.choose_policy(server.facts), command)
     except StepError as error:
         registry = token.image_source.partition("/")[0]
         hint = token.image_advice or f"The server must reach {token.enrolment_endpoint} and {registry}."

@@ -138,9 +138,6 @@ class Soak:
         assert self.find_volume_node() == node
         self.wait_for_workload()
 
-    def allow_reboots(self, node: str) -> None:
-        run_on_server(node, """echo '{"reboot": true}' >/var/lib/fairlead/policy.json; docker restart fairlead-agent""")
-
     def allow_rollback(self, probe: Probe, since: float) -> None:
         """Declare that the restore that has just ended may have discarded the writes after `since`."""
         self.workload.history.rollbacks.append(Rollback(probe, since, time.time()))

@@ -47,8 +47,6 @@ def _provide_fairlead(home: Path) -> None:
 
 def _install(soak: Soak) -> None:
     soak.installed.install(f"fairlead install --bundle {PREVIOUS_VERSION}.tar")
-    for node in soak.model.members:
-        soak.allow_reboots(node)
 
 
 def _deploy_application(soak: Soak) -> None:
