@@ -30,6 +30,18 @@ def get_annotations(document: Any) -> Mapping[str, Any]:
     return get_map(document, "metadata", "annotations")
 
 
+def get_controller(document: Any) -> Mapping[str, Any]:
+    """Return the owner reference of the object's controller, or an empty mapping."""
+    owners = get_list(document, "metadata", "ownerReferences")
+    return next((owner for owner in owners if get_field(owner, "controller")), {})
+
+
+def is_pod_ready(pod: Any) -> bool:
+    """Return whether a pod's Ready condition is true."""
+    conditions = get_list(pod, "status", "conditions")
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
+
+
 def get_group_and_kind(document: Any) -> tuple[str, str]:
     """Return the API group, which is empty for the core group, and the kind."""
     return str(get_field(document, "apiVersion")).rpartition("/")[0], str(get_field(document, "kind"))

@@ -31,7 +31,29 @@ SPREAD = [build_web_pod("web-1", "a"), build_web_pod("web-2", "b")]
 STACKED = [build_web_pod("web-1", "a"), build_web_pod("web-2", "a")]
 UNMANAGED = [build_web_pod("web-1", "a", owner=""), build_web_pod("web-2", "b", owner="")]
 OTHER_APP = {"matchExpressions": [{"key": "app", "operator": "NotIn", "values": ["web"]}]}
+DATABASE = {"apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "name": "db", "uid": "db", "controller": True}
+
+
+def set_owner(item, owner=DATABASE):
+    return item | {"metadata": item["metadata"] | {"ownerReferences": [owner]}}
+
+
 CASES = {
+    "operator owns the budget": (STACKED, TOGETHER, [set_owner(build_budget())], ["warning"]),
+    "operator owns the pod": ([set_owner(SPREAD[0])], ONE_BY_ONE, [build_budget(1, 1)], ["warning"]),
+    "operator's budget allows the drain": (SPREAD, ONE_BY_ONE, [set_owner(build_budget())], []),
+    "built-in owner": (
+        SPREAD,
+        ONE_BY_ONE,
+        [set_owner(build_budget(required=2), DATABASE | {"apiVersion": "apps/v1", "kind": "Deployment"})],
+        ["error"],
+    ),
+    "user's budget overlaps an operator's": (
+        SPREAD,
+        ONE_BY_ONE,
+        [set_owner(build_budget()), build_budget(name="all", selector={})],
+        ["error"],
+    ),
     "one spare replica": (SPREAD, ONE_BY_ONE, [build_budget()], []),
     "no spare replica": (SPREAD, ONE_BY_ONE, [build_budget(required=2)], ["error"]),
     "replicas cannot be counted": (UNMANAGED, ONE_BY_ONE, [build_budget(0, 0)], ["error"]),

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact.scheduling import Object, matches_label_selector
 from fairlead_controller.plan.validation.upgrade.evictions import Eviction
 from fairlead_controller.plan.validation.upgrade.names import DISRUPTION_BUDGETS, build_error, build_warning
+from fairlead_wire.kubernetes.object_fields import get_controller, get_list, is_pod_ready
+
+_BUILT_IN_APIS = ("v1", "apps/v1", "batch/v1")
 
 
 def check_budgets(
@@ -17,7 +20,7 @@ def check_budgets(
 ) -> Iterator[Finding]:
     """Yield an error for each budget that never allows a drain, and a warning for each that allows none right now.
 
-    `no_drain` is the instruction that turns the drain off.
+    A budget that an operator manages only causes warnings. `no_drain` is the instruction that turns the drain off.
     """
     by_namespace: dict[str, dict[str, Object]] = {}
     for budget in budgets:
@@ -33,22 +36,55 @@ def check_budgets(
         )
         covered.setdefault(tuple(names), []).append(eviction)
     for budget_names, pods in sorted(covered.items()):
-        if len(budget_names) > 1:
-            yield build_error(
-                DISRUPTION_BUDGETS,
-                f"The PodDisruptionBudgets {join_names(budget_names)} all select {_join_pods(pods)}, and Kubernetes "
-                "never evicts a pod that has more than one budget.",
-                f"Change the selectors so that each pod has one budget, or {no_drain}.",
-            )
-        elif budget_names:
-            [name] = budget_names
-            yield from _check_budget(name, by_namespace[name.partition("/")[0]][name], pods, no_drain)
+        selecting = {name: by_namespace[name.partition("/")[0]][name] for name in budget_names}
+        is_managed = all(_is_managed_by_operator(budget, pods) for budget in selecting.values())
+        for finding in _check_selecting_budgets(selecting, pods, no_drain):
+            yield _build_operator_warning(budget_names, pods) if is_managed and finding.is_error else finding
+
+
+def _check_selecting_budgets(
+    budgets: Mapping[str, Object], evictions: Sequence[Eviction], no_drain: str
+) -> Iterator[Finding]:
+    """Yield the most serious problem of pods that all have the same budgets."""
+    if len(budgets) > 1:
+        yield build_error(
+            DISRUPTION_BUDGETS,
+            f"The PodDisruptionBudgets {join_names(list(budgets))} all select {_join_pods(evictions)}, and Kubernetes "
+            "never evicts a pod that has more than one budget.",
+            f"Change the selectors so that each pod has one budget, or {no_drain}.",
+        )
+    elif budgets:
+        [(name, budget)] = budgets.items()
+        yield from _check_budget(name, budget, evictions, no_drain)
+
+
+def _is_managed_by_operator(budget: Object, evictions: Sequence[Eviction]) -> bool:
+    """Return whether a custom resource owns a budget or its pods. Its operator can change both during a drain.
+
+    CloudNativePG moves its primary after the cordon, and Rook replaces its budget. Longhorn deletes its budgets, which
+    have no owner.
+    """
+    has_custom_owner = any(map(_is_custom_resource, get_list(budget, "metadata", "ownerReferences")))
+    return has_custom_owner or all(_is_custom_resource(get_controller(eviction.pod)) for eviction in evictions)
+
+
+def _is_custom_resource(owner: Object) -> bool:
+    return owner.get("apiVersion", "v1") not in _BUILT_IN_APIS
+
+
+def _build_operator_warning(names: Sequence[str], evictions: Sequence[Eviction]) -> Finding:
+    return build_warning(
+        DISRUPTION_BUDGETS,
+        f"PodDisruptionBudget {join_names(names)} blocks the drain of {_join_pods(evictions)} until its operator "
+        "allows the eviction.",
+        "If the drain times out, read the operator's documentation on node maintenance.",
+    )
 
 
 def _check_budget(name: str, budget: Object, evictions: Sequence[Eviction], no_drain: str) -> Iterator[Finding]:
     """Yield the most serious problem that one budget causes for the pods that only this budget selects."""
     if budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow":
-        evictions = [eviction for eviction in evictions if _is_ready(eviction.pod)]
+        evictions = [eviction for eviction in evictions if is_pod_ready(eviction.pod)]
     if not evictions:
         return
     status = budget.get("status") or {}
@@ -98,11 +134,6 @@ def _is_subject_to_budgets(eviction: Eviction) -> bool:
     """Return whether the Eviction API consults budgets for a pod. It ignores them for pending and terminating pods."""
     pod = eviction.pod
     return (pod.get("status") or {}).get("phase") != "Pending" and "deletionTimestamp" not in pod["metadata"]
-
-
-def _is_ready(pod: Object) -> bool:
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
 
 
 def _join_pods(evictions: Sequence[Eviction]) -> str:
