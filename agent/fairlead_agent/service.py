@@ -38,6 +38,7 @@ from fairlead_agent.components.restore.former_member import FormerMemberMonitor,
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
 from fairlead_agent.components.shutdown_pods import delete_shutdown_pods_forever
+from fairlead_agent.components.workload_readiness import WorkloadChecker
 from fairlead_agent.config import (
     API_PROXY_PORT,
     APISERVER_CA,
@@ -136,7 +137,7 @@ from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
 from fairlead_wire.protocol import usage
 from fairlead_wire.protocol.docker_calls import RELAY_TARGET
 from fairlead_wire.protocol.facts import Facts
-from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain
+from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain, WorkloadReadiness
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 from fairlead_wire.util.heap import limit_arenas
 from fairlead_wire.util.supervisor import Supervisor, Work
@@ -398,7 +399,12 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
     exit_stack.push_async_callback(releases.close)
     objects = ObjectRouter(
         cluster,
-        {EtcdMembership.kind: members, NodeDrain.kind: drains, HelmTarget.kind: releases},
+        {
+            EtcdMembership.kind: members,
+            NodeDrain.kind: drains,
+            HelmTarget.kind: releases,
+            WorkloadReadiness.kind: WorkloadChecker(apiserver),
+        },
         {NodeDrain.kind: drains},
     )
     usage_meter = UsageMeter(

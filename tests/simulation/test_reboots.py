@@ -48,7 +48,8 @@ class RebootScenario:
         for server in self.fleet.servers:
             record, run = directory / server.name, partial(self._run_reboot_command, server)
             server.rebooter = HostRebooter(HostPaths(str(directory)), record, server.host.read_boot_id, "", run)
-            server.host.host_facts = replace(server.facts, capabilities=(Capability.REBOOT.value,))
+            capabilities = (Capability.REBOOT.value, Capability.WORKLOAD_READINESS.value)
+            server.host.host_facts = replace(server.facts, capabilities=capabilities)
 
     async def _run_reboot_command(self, server: SimulatedServer, argv: Sequence[str]) -> None:
         if server.name in self.broken:
@@ -140,6 +141,21 @@ def test_each_node_reboots_once_although_the_controller_crashes(tmp_path: Path, 
             scenario.fleet.controller.start()
 
     assert run_scenario(tmp_path, crash_controller) == NAMES
+
+
+def test_wave_waits_for_a_workload_although_the_controller_and_the_agents_restart(tmp_path: Path) -> None:
+    async def delay_workload(scenario: RebootScenario) -> None:
+        fleet = scenario.fleet
+        fleet.objects.unready_workload = "StatefulSet shop/db has 1 of 2 pods ready"
+        await scenario.wait_until(partial(scenario.is_in_stage, "lab-1", WaveStage.RECOVER))
+        for process in (fleet.controller, *fleet.servers):
+            process.kill()
+            process.start()
+        await asyncio.sleep(120.0)
+        assert (scenario.rebooted, scenario.list_drained()) == (["lab-1"], [])
+        fleet.objects.unready_workload = ""
+
+    assert run_scenario(tmp_path, delay_workload) == NAMES
 
 
 def test_agent_restarts_before_and_after_the_reboot_cause_no_second_reboot(tmp_path: Path) -> None:

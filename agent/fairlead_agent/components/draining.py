@@ -19,7 +19,7 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.http_client import decode_object, extract_error_message
 from fairlead_agent.kubernetes.client import KubernetesApi, unless_missing
 from fairlead_agent.kubernetes.errors import ApiFailure
-from fairlead_wire.kubernetes.object_fields import get_list
+from fairlead_wire.kubernetes.object_fields import get_controller, get_list
 from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.draining import PodLeft, describe_remaining_pods
 from fairlead_wire.protocol.object_targets import NodeDrain
@@ -207,5 +207,4 @@ def parse_eviction_refusal(response_body: str) -> str:
 
 def _get_controller_kind(pod: Pod) -> str:
     """Return the kind of the controller that recreates a pod, or "" if it has none."""
-    owners = pod["metadata"].get("ownerReferences") or ()
-    return next((str(owner["kind"]) for owner in owners if owner.get("controller")), "")
+    return str(get_controller(pod).get("kind", ""))

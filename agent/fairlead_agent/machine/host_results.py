@@ -37,7 +37,7 @@ from fairlead_agent.machine.view import (
 )
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.assignment import ObjectSpec, Removal
-from fairlead_wire.protocol.object_targets import HelmTarget, NodeDrain
+from fairlead_wire.protocol.object_targets import HelmTarget, NodeDrain, WorkloadReadiness
 
 # Objects are reapplied at this interval, which reverts changes that others made to Fairlead's fields.
 REAPPLY_INTERVAL_SECONDS = 60.0
@@ -119,6 +119,8 @@ def _schedule_next_apply(spec: ObjectSpec, value: ApplyResult, failures: int, no
     """Return the monotonic time at which an object is applied again, or infinity."""
     if value.applied and isinstance(spec.target, NodeDrain):
         return inf  # An agent that has not noticed a partition yet would drain a node that is back in service.
+    if value.applied and isinstance(spec.target, WorkloadReadiness):
+        return inf  # The wave may have started since, and would reduce a second count.
     if value.retry and not value.applied:
         return now.monotonic + _RETRY_SECONDS[min(failures, len(_RETRY_SECONDS)) - 1]
     interval = READY_INTERVAL_SECONDS if get_object_policy(spec).is_awaited else REAPPLY_INTERVAL_SECONDS

@@ -22,7 +22,7 @@ from fairlead_agent.machine.view import Moment, View
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.kubernetes.prune_rules import REMOVED_FROM_MANIFESTS
 from fairlead_wire.protocol.assignment import ObjectSpec, Removal
-from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain
+from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain, WorkloadReadiness
 
 TARGET_SECONDS = ObjectInstruction.deadline / 3
 """How long the last instruction in a full queue should take."""
@@ -67,8 +67,8 @@ def is_in_long_queue(instruction: ObjectInstruction) -> bool:
 
 
 def _choose_queue(item: ObjectSpec | Removal) -> Queue | None:
-    """Return the queue of an object or a removal, or None for etcd membership and releases, which never wait."""
-    if isinstance(item.target, (EtcdMembership, HelmTarget)):
+    """Return the queue of an object or a removal, or None for a pseudo-object that never waits."""
+    if isinstance(item.target, (EtcdMembership, HelmTarget, WorkloadReadiness)):
         return None
     if isinstance(item.target, NodeDrain):
         return Queue.DRAINS

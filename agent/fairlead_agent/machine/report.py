@@ -49,7 +49,7 @@ from fairlead_wire.protocol.assignment import (
 )
 from fairlead_wire.protocol.conditions import observe_condition
 from fairlead_wire.protocol.hook_logs import separate_hook_log
-from fairlead_wire.protocol.object_targets import EtcdMembership
+from fairlead_wire.protocol.object_targets import EtcdMembership, WorkloadReadiness
 from fairlead_wire.protocol.task import ProbeKind, TaskKind, TaskSpec, TaskState
 
 # Container creations and file writes that fail this often are reported as failed. They are still retried.
@@ -78,6 +78,7 @@ def collect_observations(view: View, now: Moment) -> tuple[Observation, ...]:
         *_observe_objects(view, now),
         *_observe_removed_objects(view),
         *_observe_etcd_members(view),
+        *_observe_workloads(view),
         *(_observe_removal(view, removal, now) for removal in view.assignment.removals),
         *_observe_orphans(view),
         *observe_checks(view),
@@ -412,6 +413,15 @@ def _observe_etcd_members(view: View) -> Iterator[Observation]:
         yield _build_observation(Subject.MEMBERS, "etcd", state.digest, TaskState.HEALTHY, state.payload)
     elif view.is_halted(APISERVER) and view.assignment.find_task(ETCD) is not None:
         yield _build_observation(Subject.MEMBERS, "etcd")
+
+
+def _observe_workloads(view: View) -> Iterator[Observation]:
+    """Yield the ready pods of a wave's workloads, labeled with the digest of the request that counted them."""
+    state = view.objects.get(WorkloadReadiness.name)
+    if state is not None and state.payload:
+        yield _build_observation(
+            Subject.WORKLOADS, WorkloadReadiness.name, state.digest, TaskState.HEALTHY, state.payload
+        )
 
 
 def _observe_removal(view: View, removal: Removal, now: Moment) -> Observation:

@@ -158,6 +158,9 @@ def resume(
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
     no_approve: Annotated[bool, typer.Option("--no-approve", help="Never approve an irreversible step.")] = False,
+    skip_workloads: Annotated[
+        bool, typer.Option("--skip-workloads", help="End the current wave although its workloads are not ready again.")
+    ] = False,
     dry_run: DryRunFlag = False,
 ) -> None:
     """Resume a paused or failed operation.
@@ -181,8 +184,8 @@ def resume(
     if approve is False:
         _require_no_implicit_approval(run, name)
     if dry_run:
-        _preview_resume(run, name, approve)
-    _resume_cluster(run, name, approve)
+        _preview_resume(run, name, approve, skip_workloads)
+    _resume_cluster(run, name, approve, skip_workloads)
 
 
 @app.command(epilog=format_examples("fairlead rollout confirm lab", "fairlead rollout confirm --fleet-ca --yes"))
@@ -417,7 +420,7 @@ def _require_no_implicit_approval(run: OperationRun, name: str) -> None:
         )
 
 
-def _preview_resume(run: OperationRun, name: str, approve: bool | None) -> None:
+def _preview_resume(run: OperationRun, name: str, approve: bool | None, skip_workloads: bool) -> None:
     """Print what `_resume_cluster` would continue or approve, and exit."""
     cluster = run_with_client(run.context, lambda client: get_cluster(client, name))
     operation = cluster.phased_operation
@@ -426,11 +429,13 @@ def _preview_resume(run: OperationRun, name: str, approve: bool | None) -> None:
     data = {"operation": to_plain(operation) if operation.name else None, "approves": False}
     state = f"The rollout of cluster {name} is {'paused' if cluster.paused else 'not paused'}."
     effect = "This will end a pause or retry a failure, and approve nothing."
+    if skip_workloads:
+        effect += " The current wave will no longer wait for its workloads."
     exit_with_preview(run.output, data, format_rolling_summary(operation) or state, effect)
 
 
-def _resume_cluster(run: OperationRun, name: str, approve: bool | None) -> None:
-    request = clusters_pb2.ResumeRolloutRequest(name=f"clusters/{name}", approve=approve)
+def _resume_cluster(run: OperationRun, name: str, approve: bool | None, skip_workloads: bool = False) -> None:
+    request = clusters_pb2.ResumeRolloutRequest(name=f"clusters/{name}", approve=approve, skip_workloads=skip_workloads)
     response = run.call(lambda client: client.clusters.ResumeRollout, request)
     subject = f"{response.operation.rolling.kind or 'rollout'} of cluster {name}"
     if not response.HasField("operation"):

@@ -78,13 +78,13 @@ def make_observation_event(
 ) -> Event | None:
     """Return the event for a changed observation, or None if the change is not worth logging.
 
-    Connectivity checks are reported as concerns instead. The etcd member list is only an input for the planner.
+    Connectivity checks are reported as concerns instead. Members and workloads are only inputs for the planner.
     """
     if current.subject is Subject.ORPHAN:
         return None if previous is not None else _make_orphan_event(node, cluster, current)
     if current.subject is Subject.CONDITION:
         return _make_condition_event(node, cluster, previous, current)
-    if current.subject in (Subject.QUESTION, Subject.MEMBERS) or (
+    if current.subject in (Subject.QUESTION, Subject.MEMBERS, Subject.WORKLOADS) or (
         current.subject is Subject.FILE and current.state is not TaskState.FAILED
     ):
         return None

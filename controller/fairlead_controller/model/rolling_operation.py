@@ -11,6 +11,7 @@ from enum import StrEnum
 
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_wire.protocol.workloads import ReadyPods
 
 
 class RollingKind(StrEnum):
@@ -33,10 +34,14 @@ class RollingKind(StrEnum):
 class WaveStage(StrEnum):
     """The progress of one node in a wave."""
 
+    RECORD = "record"
+    """The ready pods are counted, before any node of the wave is taken out of service."""
     DRAIN = "drain"
     WORK = "work"
     """The node's components are replaced, or its server reboots."""
     UNCORDON = "uncordon"
+    RECOVER = "recover"
+    """The node is back in service, and the workloads are not yet as ready as before."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +56,19 @@ class WaveNode:
     drains: bool
     admitted_at: float
     since: float
+
+
+@dataclass(frozen=True)
+class WaveBaseline:
+    """The workloads that were ready and the add-ons that were healthy before a wave."""
+
+    workloads: tuple[ReadyPods, ...] = ()
+    addons: tuple[str, ...] = ()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the wave has nothing to wait for."""
+        return not self.workloads and not self.addons
 
 
 @dataclass(frozen=True)
@@ -106,7 +124,7 @@ class RollingOperation:
 
     It outlasts the `Operation` that started it. After a failure, `error` is set and nothing new starts until a user
     resumes it with another `Operation`. `id` stays the same throughout. `is_held` is set if a user has paused the
-    rollout in a phase that awaits approval.
+    rollout in a phase that awaits approval. `baseline` belongs to the current wave, and is None until it is recorded.
     """
 
     id: str
@@ -120,3 +138,4 @@ class RollingOperation:
     reboot: RebootSettings = RebootSettings()
     rotation: RotationSettings = RotationSettings()
     is_held: bool = False
+    baseline: WaveBaseline | None = None

@@ -8,7 +8,8 @@ round's assignments and events, so a restarted controller continues where the pr
   After that, the nodes discard the previous data. A failure before the point of no return rolls the operation back. If
   there is nothing to roll back to, the operation halts.
 - An upgrade, rotation, conversion or reboot (`Cluster.rolling`) advances phase by phase. In a wave, each node is
-  drained, changed and uncordoned. A failure can stop the operation until a user resumes it.
+  drained, changed and uncordoned, and then the workloads recover. A failure can stop the operation until a user resumes
+  it.
 
 A user can pause, cancel or replace an operation while a round is planned. That changes the cluster's record, so
 `write_round` rejects the round before it calls this module. The round's own writes can also outdate its plan, by ending
@@ -179,6 +180,6 @@ def _list_events(state: ClusterState, before: RollingOperation, after: RollingOp
         work = "Upgrading"
     verbs = {WaveStage.DRAIN: "Draining", WaveStage.WORK: work, WaveStage.UNCORDON: "Uncordoning"}
     for entry in after.wave:
-        if stages.get(entry.node_id) is not entry.stage:
+        if entry.stage in verbs and stages.get(entry.node_id) is not entry.stage:
             node = state.fleet.get_node(entry.node_id).name
             yield Event("wave-stage-started", f"{verbs[entry.stage]} {node}.", node=node)

@@ -65,6 +65,7 @@ class Subject(IntEnum):
     MEMBERS = 7
     CONDITION = 8
     ACTION = 9
+    WORKLOADS = 10
 
 
 @dataclass(frozen=True)

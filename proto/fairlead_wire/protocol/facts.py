@@ -64,6 +64,8 @@ class Capability(StrEnum):
     """Local copies for backups, the generations of volume directories, and their digests."""
     WIREGUARD = "wireguard"
     """`network.encryption: wireguard`."""
+    WORKLOAD_READINESS = "workload-readiness"
+    """The pseudo-object with which a wave waits for its workloads."""
 
 
 @dataclass(frozen=True)

@@ -71,7 +71,15 @@ class EtcdMembership:
     name: ClassVar[str] = "etcd/members"
 
 
-ObjectTarget: TypeAlias = AppliedObject | PatchedObject | NodeDrain | HelmTarget | EtcdMembership
+@dataclass(frozen=True, slots=True)
+class WorkloadReadiness:
+    """The ready pods of the workloads on the nodes of the current wave."""
+
+    kind: ClassVar[str] = "workloads"
+    name: ClassVar[str] = "workloads/readiness"
+
+
+ObjectTarget: TypeAlias = AppliedObject | PatchedObject | NodeDrain | HelmTarget | EtcdMembership | WorkloadReadiness
 
 
 def decode_target(name: str) -> ObjectTarget:
@@ -83,4 +91,6 @@ def decode_target(name: str) -> ObjectTarget:
             return NodeDrain(object_name.removeprefix("node/"))
         case [HelmTarget.kind, key]:
             return HelmTarget(key)
+    if name == WorkloadReadiness.name:
+        return WorkloadReadiness()
     return EtcdMembership() if name == EtcdMembership.name else AppliedObject(name)

@@ -11,8 +11,12 @@ from fairlead_agent.runtime.port import EngineUnavailable, Runtime
 from fairlead_wire.protocol.actions import Action, ActionKind
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec, Question
 from fairlead_wire.protocol.facts import DOCKER_FACTS, Facts
+from fairlead_wire.protocol.object_targets import WorkloadReadiness
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.task import Footprint, Probe, TaskSpec, compute_digest
+from fairlead_wire.protocol.workloads import ReadyPods, Workload, decode_request, encode_counts
+
+READY_PODS = (ReadyPods(Workload("shop", "db", "StatefulSet", "apps/v1"), 2),)
 
 
 @dataclass
@@ -153,7 +157,8 @@ class FakeObjects:
     """An in-memory store of Kubernetes objects, keyed by API path.
 
     `away` makes the API server unreachable. `refused` maps a path to a permanent error. `lacking` maps a path to the
-    reason why the applied object is not ready. `seconds` is the duration of each call.
+    reason why the applied object is not ready. `seconds` is the duration of each call. `unready_workload` is the
+    report while a workload is less ready than before a wave.
     """
 
     manifests: dict[str, str] = field(default_factory=dict)
@@ -162,11 +167,14 @@ class FakeObjects:
     refused: Mapping[str, str] = field(default_factory=dict)
     lacking: Mapping[str, str] = field(default_factory=dict)
     applied: list[str] = field(default_factory=list)
+    unready_workload: str = ""
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
         await self._delay()
         if self.away:
             return ApplyResult(False, True, "the API server is not responding")
+        if isinstance(spec.target, WorkloadReadiness):
+            return self._check_workloads(spec)
         if spec.path in self.refused:
             return ApplyResult(False, False, self.refused[spec.path])
         self.manifests[spec.path] = spec.manifest
@@ -174,6 +182,11 @@ class FakeObjects:
         if reason := self.lacking.get(spec.path):
             return ApplyResult(False, True, reason, unready=True)
         return ApplyResult(True)
+
+    def _check_workloads(self, spec: ObjectSpec) -> ApplyResult:
+        if decode_request(spec).expected is None:
+            return ApplyResult(True, payload=encode_counts(READY_PODS))
+        return ApplyResult(False, True, self.unready_workload) if self.unready_workload else ApplyResult(True)
 
     async def remove(self, path: str) -> ApplyResult:
         await self._delay()

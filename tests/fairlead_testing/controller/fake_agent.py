@@ -16,6 +16,7 @@ import grpc
 from fairlead.agent.v1 import draining_pb2, enrollment_pb2, images_pb2, inspection_pb2, listing_pb2, session_pb2
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub, RelayServiceStub, SessionServiceStub
+from fairlead_testing.agent.fake_host import READY_PODS
 from fairlead_wire.protocol.assignment import (
     Assignment,
     Observation,
@@ -27,8 +28,10 @@ from fairlead_wire.protocol.codec import to_message
 from fairlead_wire.protocol.draining import PodLeft
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import Inspection
+from fairlead_wire.protocol.object_targets import WorkloadReadiness
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.protocol.usage import Usage
+from fairlead_wire.protocol.workloads import encode_counts
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.identity import PrivateKey, build_csr, encode_key_pem, generate_key
 from fairlead_wire.security.join_token import parse_token
@@ -324,6 +327,10 @@ def report_all_healthy(assignment: Assignment) -> Iterable[Observation]:
         yield Observation(Subject.FILE, certificate.path, certificate.digest, TaskState.HEALTHY)
     for object in assignment.objects:
         yield Observation(Subject.OBJECT, object.name, object.digest, TaskState.HEALTHY)
+        if isinstance(object.target, WorkloadReadiness):
+            yield Observation(
+                Subject.WORKLOADS, object.name, object.digest, TaskState.HEALTHY, encode_counts(READY_PODS)
+            )
     for removal in assignment.removals:
         yield Observation(Subject.REMOVAL, removal.name, removal.hash, TaskState.REMOVED)
     for check in assignment.questions:

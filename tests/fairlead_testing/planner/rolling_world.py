@@ -10,10 +10,12 @@ from fairlead_controller.model.rolling_operation import RebootSettings, RollingO
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.reboot import start_reboot
+from fairlead_testing.agent.fake_host import READY_PODS
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec, Observation, Subject
-from fairlead_wire.protocol.object_targets import NodeDrain
+from fairlead_wire.protocol.object_targets import NodeDrain, WorkloadReadiness
 from fairlead_wire.protocol.task import TaskSpec, TaskState
+from fairlead_wire.protocol.workloads import decode_request, encode_counts
 
 OLD_VERSION, NEW_VERSION = "v1.36.8", "v1.37.2"
 _RESULTS = {
@@ -29,12 +31,18 @@ class RollingWorld(World):
 
     - `layout`: the spec fields that all revisions share.
     - `undrainable`: the names of the nodes whose pods cannot be evicted.
+    - `unready_workload`: what the agents report while a workload is less ready than before its wave.
+    - `unhealthy_objects`: the names of the Kubernetes objects that are not ready.
+    - `is_api_down`: whether the agents cannot count the ready pods.
     - `phases`: the phases that have started, in order.
     - `check`: called after every round, to assert invariants.
     """
 
     layout: dict[str, Any] = field(default_factory=dict)
     undrainable: set[str] = field(default_factory=set)
+    unready_workload: str = ""
+    unhealthy_objects: set[str] = field(default_factory=set)
+    is_api_down: bool = False
     phases: list[str] = field(default_factory=list)
     check: Callable[[RollingWorld], None] = lambda world: None
 
@@ -95,8 +103,22 @@ class RollingWorld(World):
     def _simulate_object(self, spec: ObjectSpec) -> Iterable[Observation]:
         if isinstance(spec.target, NodeDrain) and spec.target.node in self.undrainable:
             yield Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.PENDING, "cannot evict pod shop/web")
+        elif spec.name in self.unhealthy_objects:
+            yield Observation(Subject.OBJECT, spec.name, spec.digest, TaskState.UNHEALTHY, "0 of 1 pods are ready")
+        elif isinstance(spec.target, WorkloadReadiness):
+            yield from self._simulate_workload_check(spec)
         else:
             yield from super()._simulate_object(spec)
+
+    def _simulate_workload_check(self, spec: ObjectSpec) -> Iterable[Observation]:
+        is_count = decode_request(spec).expected is None
+        problem = "" if is_count else self.unready_workload
+        if self.is_api_down:
+            problem = "the API server is not responding"
+        state = TaskState.PENDING if problem else TaskState.HEALTHY
+        yield Observation(Subject.OBJECT, spec.name, spec.digest, state, problem)
+        if is_count and not problem:
+            yield Observation(Subject.WORKLOADS, spec.name, spec.digest, state, encode_counts(READY_PODS))
 
 
 def build_rolling_world(workers: int = 2, **overrides: Any) -> RollingWorld:

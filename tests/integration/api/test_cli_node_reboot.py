@@ -13,12 +13,14 @@ import pytest
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_cli.commands.node import reboot as reboot_command
+from fairlead_controller.plan.operations import node_waves
 from fairlead_testing.controller.api_server import ThreadedServer, add_ready_node
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.object_targets import WorkloadReadiness
 from fairlead_wire.protocol.task import TaskState
 
 POLICY_REFUSAL = 'the node policy does not allow reboots. To allow it, set "reboot" to true'
@@ -33,6 +35,7 @@ class Fleet:
     agents: dict[str, FakeAgent] = field(default_factory=dict)
     errors: dict[str, str] = field(default_factory=dict)
     rebooted: list[str] = field(default_factory=list)
+    unready_workload: str = ""
 
     def add(self, name: str, **node: Any) -> None:
         self.agents[name] = self.server.agent(name, report=self._report, **node)
@@ -46,7 +49,11 @@ class Fleet:
         )
 
     def _report(self, assignment: Assignment) -> Iterable[Observation]:
-        yield from report_all_healthy(assignment)
+        for observation in report_all_healthy(assignment):
+            if self.unready_workload and observation.identity == (Subject.OBJECT, WorkloadReadiness.name):
+                yield replace(observation, state=TaskState.PENDING, message=self.unready_workload)
+            else:
+                yield observation
         for action in assignment.actions:
             error = self.errors.get(assignment.node, "")
             if not error and assignment.node not in self.rebooted:
@@ -179,6 +186,19 @@ def test_failed_reboot_stops_until_it_is_resumed(fairlead: Run, fleet: Fleet) ->
     assert fairlead("rollout", "resume", "lab").code == 0
     assert fairlead(*REBOOT, "web-2", "--yes").code == 0, "follows the resumed reboot"
     assert (fleet.rebooted, fleet.list_drains()) == (["web-1", "web-2"], [])
+
+
+@pytest.mark.slow
+def test_workload_that_stays_down_stops_the_reboot_until_it_is_skipped(
+    fairlead: Run, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(node_waves, "WORKLOAD_TIMEOUT_SECONDS", 1)
+    fleet.unready_workload = "StatefulSet shop/db has 1 of 2 pods ready"
+    fairlead(*REBOOT, "web-1", "web-2", "--yes").expect_error("web-1", "--skip-workloads")
+    fairlead("rollout", "resume", "lab").expect_error("web-1")
+    assert (fleet.rebooted, fleet.list_drains()) == (["web-1"], [])
+    fairlead("rollout", "resume", "lab", "--skip-workloads").expect_error("web-2")
+    assert fairlead("rollout", "resume", "lab", "--skip-workloads").code == 0
 
 
 @pytest.mark.slow

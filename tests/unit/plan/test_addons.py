@@ -14,7 +14,7 @@ from fairlead_controller.plan.desired.components.kubelet import CONFIG_PATH
 from fairlead_controller.plan.impact.addons import list_impacts
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import prefetch, required_images
-from fairlead_controller.plan.status.addon_health import compute_addon_statuses
+from fairlead_controller.plan.rollout.addon_health import compute_addon_statuses
 from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import ONE_SERVER, World, build_cluster, build_node, build_spec

@@ -10,6 +10,7 @@ from fairlead_wire.protocol.object_targets import (
     NodeDrain,
     ObjectTarget,
     PatchedObject,
+    WorkloadReadiness,
 )
 from fairlead_wire.protocol.task import without_defaults
 
@@ -21,6 +22,7 @@ from fairlead_wire.protocol.task import without_defaults
         ("drain/node/web-1", NodeDrain("web-1")),
         ("release/shop/app", HelmTarget("shop/app")),
         ("etcd/members", EtcdMembership()),
+        ("workloads/readiness", WorkloadReadiness()),
         ("release.example.com/shop/app", AppliedObject("release.example.com/shop/app")),
         ("etcd.example.com/members", AppliedObject("etcd.example.com/members")),
         ("configmap/drain/patch", AppliedObject("configmap/drain/patch")),

@@ -22,7 +22,7 @@ APPROVE_ROTATION = "/fairlead.api.v1.CertificateService/ApproveRotation"
 
 
 async def set_rollout_paused(
-    deps: ApiDependencies, name: str, paused: bool, approves: bool | None = None
+    deps: ApiDependencies, name: str, paused: bool, approves: bool | None = None, skips_workloads: bool = False
 ) -> tuple[bool, Operation | None]:
     """Pause or resume a rollout. Return whether anything changed, and the cluster's rolling operation.
 
@@ -42,16 +42,18 @@ async def set_rollout_paused(
             rolling.error != "" or operation is None or operation.state is not OperationState.RUNNING
         )
         is_held = is_paused_by_user(cluster) or (is_stopped and not paused)
+        skipped = lifecycle.skip_workloads(cluster) if skips_workloads else cluster
         if not paused and awaits_approval(cluster) and approves is not False:
             if cluster.rotation:
                 authorize_method(APPROVE_ROTATION, acceptor.call.principal)
             changed = lifecycle.approve(cluster, now)
-        elif is_held is paused:
+        elif is_held is paused and skipped == cluster:
             return 0, operation
         else:
-            changed = lifecycle.pause(cluster) if paused else lifecycle.resume(cluster, now)
+            changed = lifecycle.pause(cluster) if paused else lifecycle.resume(skipped, now)
         kind, verb = ("rollout-paused", "paused") if paused else ("rollout-resumed", "resumed")
-        message = f"The rollout of cluster {name} was {verb}."
+        note = "" if skipped == cluster else " Its current wave no longer waits for workloads."
+        message = f"The rollout of cluster {name} was {verb}.{note}"
         if rolling is not None and not paused:
             operation = acceptor.accept(repositories, changed, kind, message).operation
             return operation.cause_id, operation

@@ -190,7 +190,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         """Resume a cluster's paused rollout, or its failed upgrade or reboot."""
         name = parse_resource_name(CLUSTERS, request.name)
         approves = request.approve if request.HasField("approve") else None
-        changed, operation = await set_rollout_paused(self._deps, name, False, approves)
+        changed, operation = await set_rollout_paused(self._deps, name, False, approves, request.skip_workloads)
         message = await load_operation_message(self._deps, operation) if operation else None
         return clusters_pb2.ResumeRolloutResponse(changed=changed, operation=message)
 

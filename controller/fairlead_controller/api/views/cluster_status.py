@@ -34,8 +34,8 @@ from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan.desired.node_firewall import has_node_firewall
 from fairlead_controller.plan.memo import ClusterMemo, with_pauses
 from fairlead_controller.plan.observations import NOT_OBSERVED, ObservedStatus, get_check_status, get_task_status
+from fairlead_controller.plan.rollout.addon_health import compute_addon_statuses
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
-from fairlead_controller.plan.status.addon_health import compute_addon_statuses
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
 from fairlead_controller.plan.status.backup_concerns import find_failed_verification, find_newest_verified
 from fairlead_controller.plan.status.checks import BACKUP_CHECKS, run_checks

@@ -35,7 +35,11 @@ from fairlead_controller.plan.desired.objects import (
     build_node_objects,
     list_runtime_classes,
 )
-from fairlead_controller.plan.desired.wave_requests import build_reboot_actions, build_wave_drains
+from fairlead_controller.plan.desired.wave_requests import (
+    build_readiness_requests,
+    build_reboot_actions,
+    build_wave_drains,
+)
 from fairlead_controller.plan.desired.zones import Zones, apply_zones, build_zones
 from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.placement.etcd_members import MembershipPlan
@@ -144,6 +148,7 @@ class _ClusterObjects:
     membership: ObjectSpec
     addons: Sequence[ObjectSpec]
     releases: Sequence[ObjectSpec]
+    readiness: Sequence[ObjectSpec]
 
     def select(self, node: NodeContext) -> tuple[ObjectSpec, ...]:
         """Return the objects that this node's agent applies. Older agents get only the kinds that they support."""
@@ -158,6 +163,8 @@ class _ClusterObjects:
             selected += self.addons
         if Capability.HELM in node.facts.capabilities:
             selected += self.releases
+        if Capability.WORKLOAD_READINESS in node.facts.capabilities:
+            selected += self.readiness
         return tuple(selected)
 
 
@@ -177,8 +184,10 @@ def _build_objects(
     addons = [stamp_object(spec, stamp) for spec in build_addon_objects(context, tuple(staying.values()))]
     releases = [stamp_object(spec, stamp) for spec in build_helm_release_objects(context)]
     drains = build_drain_requests(cluster, (node for node, _ in leaving))
-    drains += build_wave_drains(cluster, {node_id: node.name for node_id, node in staying.items()})
-    return _ClusterObjects(core, drains, encode_change(change), addons, releases)
+    names_by_id = {node_id: node.name for node_id, node in staying.items()}
+    drains += build_wave_drains(cluster, names_by_id)
+    readiness = build_readiness_requests(cluster, names_by_id)
+    return _ClusterObjects(core, drains, encode_change(change), addons, releases, readiness)
 
 
 def _build_core_objects(cluster: ClusterContext, nodes: Sequence[NodeContext], stamp: str) -> Iterator[ObjectSpec]:

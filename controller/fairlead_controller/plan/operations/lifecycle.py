@@ -28,7 +28,7 @@ from dataclasses import replace
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterPki, ClusterState
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import ROLLING_BACK, PhasedOperation
-from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.model.rolling_operation import RollingOperation, WaveBaseline
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.catalog import get_minor_number
 from fairlead_controller.plan.operations import upgrade
@@ -101,6 +101,13 @@ def resume(cluster: Cluster, now: float) -> Cluster:
         return replace(cluster, paused=False)
     rolling = replace(_retry(cluster.rolling, now), is_held=False)
     return replace(cluster, rolling=rolling, paused=tables.awaits_approval(cluster))
+
+
+def skip_workloads(cluster: Cluster) -> Cluster:
+    """Let the current wave end although its workloads are less ready than before."""
+    if cluster.rolling is None or not cluster.rolling.wave:
+        return cluster
+    return replace(cluster, rolling=replace(cluster.rolling, baseline=WaveBaseline()))
 
 
 def approve(cluster: Cluster, now: float) -> Cluster:

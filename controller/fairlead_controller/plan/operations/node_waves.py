@@ -3,6 +3,9 @@
 Every control plane node gets the drain request among its objects, and one report of success is enough. The request
 stays until the node is healthy again. Its removal uncordons the Node. The next wave starts when every reachable control
 plane node has completed that removal. A sliding window would be faster, but `plan` could not list the waves in advance.
+
+Two stages belong to the whole wave. Before the first drain, it records which workloads are ready. After the last
+uncordon, it waits until they are as ready again. It cannot wait earlier, because a pod may need its cordoned node.
 """
 
 from __future__ import annotations
@@ -12,13 +15,20 @@ from dataclasses import replace
 from math import inf
 
 from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, WaveNode, WaveStage
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, WaveBaseline, WaveNode, WaveStage
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.wave_requests import build_reboot_actions
+from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import ObservedStatus, get_action_status, get_task_status
+from fairlead_controller.plan.operations import wave_workloads
 from fairlead_controller.plan.operations.conversion import find_conversion_blocker
-from fairlead_controller.plan.operations.wave_order import get_drain_seconds, list_remaining_waves
+from fairlead_controller.plan.operations.wave_order import (
+    get_drain_seconds,
+    list_remaining_waves,
+    needs_drain,
+    needs_turn,
+)
 from fairlead_controller.plan.placement import quorum
 from fairlead_controller.plan.rollout.custom_cni import describe_cni_wait
 from fairlead_controller.plan.rollout.draining import check_drain
@@ -28,6 +38,11 @@ from fairlead_wire.protocol.slowness import extend_timeout
 
 RETURN_TIMEOUT_SECONDS = 20 * 60
 """The time limit for a node to become healthy again. Physical servers can take many minutes to boot."""
+WORKLOAD_TIMEOUT_SECONDS = 10 * 60
+"""The time limit for the workloads to become ready again, after the last node of a wave is back in service."""
+UNDRAINED_RECORD_SECONDS = 30
+"""How long a wave without drains waits for the count of its workloads. A reboot may be the fix for a failed API."""
+_PREPARATIONS = (WaveStage.RECORD, WaveStage.DRAIN)
 
 
 def list_wave_waits(state: ClusterState, rolling: RollingOperation) -> Iterator[str]:
@@ -47,22 +62,56 @@ def advance_wave(state: ClusterState, rolling: RollingOperation, now: float) -> 
     may_start = not state.cluster.paused and not rolling.error
     if not rolling.wave:
         return _start_wave(state, rolling, now) if may_start else rolling
+    if may_start and (baseline := _find_new_baseline(state, rolling, now)):
+        return replace(rolling, baseline=baseline)
+    has_baseline = rolling.baseline is not None and not rolling.baseline.is_empty
     wave, finished = [], []
     for entry, node in _list_wave_nodes(state, rolling):
         if rolling.error and (status := _get_reboot_status(state, node)) and status.failed:
             # Withdraw the action, so that the agent does not retry until a resume has checked quorum again.
             wave.append(replace(entry, stage=WaveStage.DRAIN))
-        elif _describe_stage_wait(state, rolling, entry, node) or (entry.stage is WaveStage.DRAIN and not may_start):
+        elif may_start and _needs_correction(state, rolling, entry, node):
+            wave.append(WaveNode(entry.node_id, WaveStage.RECORD, needs_drain(state, rolling, node), now, now))
+        elif _describe_stage_wait(state, rolling, entry, node) or (entry.stage in _PREPARATIONS and not may_start):
             wave.append(entry)
-        elif entry.stage is WaveStage.DRAIN:
+        elif entry.stage is WaveStage.RECORD and entry.drains:
+            wave.append(replace(entry, stage=WaveStage.DRAIN, since=now))
+        elif entry.stage in _PREPARATIONS:
             is_skipped = state.cluster.conversion is not None and not node.has_old_runtime
             wave.append(replace(entry, stage=WaveStage.UNCORDON if is_skipped else WaveStage.WORK, since=now))
         elif entry.stage is WaveStage.WORK and entry.drains:
             wave.append(replace(entry, stage=WaveStage.UNCORDON, since=now))
+        elif entry.stage is not WaveStage.RECOVER and has_baseline:
+            wave.append(replace(entry, stage=WaveStage.RECOVER, since=now))
         elif rolling.kind is RollingKind.REBOOT:
             finished.append(entry.node_id)
     reboot = replace(rolling.reboot, done_ids=(*rolling.reboot.done_ids, *finished))
+    if _is_last_node_back(rolling, wave):
+        wave = [replace(entry, since=now) for entry in wave]
     return replace(rolling, wave=tuple(wave), reboot=reboot)
+
+
+def _find_new_baseline(state: ClusterState, rolling: RollingOperation, now: float) -> WaveBaseline | None:
+    """Return the baseline that a wave is waiting for. It is empty if the wave must continue without one."""
+    if rolling.baseline is not None or not _is_in_stage(rolling.wave, WaveStage.RECORD):
+        return None
+    is_overdue = all(not entry.drains and now >= entry.since + UNDRAINED_RECORD_SECONDS for entry in rolling.wave)
+    fallback = WaveBaseline() if is_overdue or not wave_workloads.can_await_workloads(state) else None
+    return wave_workloads.find_baseline(state) or fallback
+
+
+def _needs_correction(state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff) -> bool:
+    """Return whether a corrected spec changes a node again. The workloads may need that change to recover."""
+    return entry.stage is WaveStage.RECOVER and not state.cluster.reboot and needs_turn(rolling, node)
+
+
+def _is_last_node_back(rolling: RollingOperation, wave: Collection[WaveNode]) -> bool:
+    """Return whether `wave` is the first in which all nodes wait for the workloads, which starts their time limit."""
+    return _is_in_stage(wave, WaveStage.RECOVER) and not _is_in_stage(rolling.wave, WaveStage.RECOVER)
+
+
+def _is_in_stage(wave: Collection[WaveNode], stage: WaveStage) -> bool:
+    return all(entry.stage is stage for entry in wave)
 
 
 def find_wave_failure(state: ClusterState, rolling: RollingOperation, now: float) -> str:
@@ -71,10 +120,29 @@ def find_wave_failure(state: ClusterState, rolling: RollingOperation, now: float
         name, seconds = node.node.name, _get_stage_seconds(state, rolling, entry)
         if (status := _get_reboot_status(state, node)) and status.failed:
             return f"{name} could not be rebooted: {status.message}"
-        if now >= entry.since + seconds and (wait := _describe_stage_wait(state, rolling, entry, node)):
-            step = "drain" if entry.stage is WaveStage.DRAIN else rolling.kind
-            return f"{name} did not finish its {step} within {seconds} s ({wait})"
+        if now < entry.since + seconds or not _can_time_out(state, rolling, entry):
+            continue
+        if not (wait := _describe_stage_wait(state, rolling, entry, node)):
+            continue
+        if entry.stage is WaveStage.RECOVER:
+            names = join_names([other.node.name for _, other in _list_wave_nodes(state, rolling)])
+            return f"the workloads did not recover within {seconds} s after the {rolling.kind} of {names} ({wait})"
+        step = "drain" if entry.stage is WaveStage.DRAIN else rolling.kind
+        return f"{name} did not finish its {step} within {seconds} s ({wait})"
     return ""
+
+
+def _can_time_out(state: ClusterState, rolling: RollingOperation, entry: WaveNode) -> bool:
+    """Return whether the time limit of a node's stage is running, and stops the operation when it is exceeded."""
+    if entry.stage is WaveStage.RECOVER:
+        return _is_in_stage(rolling.wave, WaveStage.RECOVER)
+    if entry.stage is WaveStage.RECORD:
+        return not state.cluster.paused and not _awaits_optional_baseline(rolling, entry)
+    return True
+
+
+def _awaits_optional_baseline(rolling: RollingOperation, entry: WaveNode) -> bool:
+    return entry.stage is WaveStage.RECORD and not entry.drains and rolling.baseline is None
 
 
 def get_wave_deadline(state: ClusterState, now: float) -> float:
@@ -86,9 +154,12 @@ def get_wave_deadline(state: ClusterState, now: float) -> float:
 
 def _get_stage_seconds(state: ClusterState, rolling: RollingOperation, entry: WaveNode) -> int:
     """Return the time limit of a node's stage. The user's drain timeout also applies to a slow node."""
-    if entry.stage is WaveStage.DRAIN and (drain_seconds := get_drain_seconds(state, rolling)):
+    if _awaits_optional_baseline(rolling, entry):
+        return UNDRAINED_RECORD_SECONDS
+    if entry.stage in _PREPARATIONS and (drain_seconds := get_drain_seconds(state, rolling)):
         return drain_seconds
-    return int(extend_timeout(RETURN_TIMEOUT_SECONDS)) if entry.node_id in state.fleet.slow else RETURN_TIMEOUT_SECONDS
+    seconds = WORKLOAD_TIMEOUT_SECONDS if entry.stage is WaveStage.RECOVER else RETURN_TIMEOUT_SECONDS
+    return int(extend_timeout(seconds)) if entry.node_id in state.fleet.slow else seconds
 
 
 def _list_wave_nodes(state: ClusterState, rolling: RollingOperation) -> list[tuple[WaveNode, NodeDiff]]:
@@ -103,10 +174,16 @@ def _start_wave(state: ClusterState, rolling: RollingOperation, now: float) -> R
         return rolling
     drained_ids = waves[0].drained_ids
     entries = (
-        WaveNode(id, WaveStage.DRAIN if id in drained_ids else WaveStage.WORK, id in drained_ids, now, now)
+        WaveNode(id, _choose_first_stage(state, id in drained_ids), id in drained_ids, now, now)
         for id in (node.node.id for node in waves[0].nodes if not _find_start_blocker(state, rolling, node))
     )
-    return replace(rolling, wave=tuple(entries))
+    return replace(rolling, wave=tuple(entries), baseline=None)
+
+
+def _choose_first_stage(state: ClusterState, drains: bool) -> WaveStage:
+    if wave_workloads.can_await_workloads(state):
+        return WaveStage.RECORD
+    return WaveStage.DRAIN if drains else WaveStage.WORK
 
 
 def _find_start_blocker(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> str:
@@ -119,6 +196,14 @@ def _find_start_blocker(state: ClusterState, rolling: RollingOperation, node: No
 
 def _describe_stage_wait(state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff) -> str:
     """Return what a node waits for in its stage, or an empty string if the stage is complete."""
+    if entry.stage is WaveStage.RECORD:
+        if rolling.baseline is None:
+            return wave_workloads.describe_baseline_wait(state)
+        return _find_start_blocker(state, rolling, node)
+    if entry.stage is WaveStage.RECOVER:
+        if not _is_in_stage(rolling.wave, WaveStage.RECOVER):
+            return "waiting for the other nodes of the wave"
+        return wave_workloads.describe_recovery_wait(state, rolling.baseline or WaveBaseline())
     if entry.stage is WaveStage.UNCORDON:
         return f"waiting for {node.node.name} to be uncordoned" if _has_drain_request(state, node) else ""
     if entry.stage is WaveStage.DRAIN:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.rolling_operation import RollingOperation
+from fairlead_controller.model.rolling_operation import RollingOperation, WaveStage
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.desired.objects import iter_core_objects
@@ -65,7 +65,10 @@ def describe_next_step(cluster: Cluster, rolling: RollingOperation) -> str:
     command = f"`fairlead rollout resume {cluster.name}`"
     if rolling.error:
         alternative = ", or apply a corrected spec" if rolling.kind.changes_version else ""
-        return f"Fix the cause and run {command}{alternative}.{describe_undo(cluster, rolling)}"
+        skip = ""
+        if rolling.wave and all(entry.stage in (WaveStage.RECORD, WaveStage.RECOVER) for entry in rolling.wave):
+            skip = " To continue although workloads may be down, resume with `--skip-workloads`."
+        return f"Fix the cause and run {command}{alternative}.{skip}{describe_undo(cluster, rolling)}"
     if cluster.paused and not tables.is_paused_by_user(cluster):
         step = "drop the old keys" if cluster.rotation else "finalize the upgrade"
         command = f"`fairlead rollout confirm {cluster.name}`"

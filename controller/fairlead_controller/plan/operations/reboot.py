@@ -74,7 +74,7 @@ def has_api_outage(state: ClusterState, node_ids: Collection[str]) -> bool:
 
 
 def cancel_reboot(rolling: RollingOperation, now: float) -> RollingOperation:
-    """Return a reboot that only returns the nodes of its current wave to service.
+    """Return a reboot that only returns the nodes of its current wave to service, and waits for no workload.
 
     A server that is shutting down can look healthy for a while. Its node stays in the wave, so that a new reboot
     cannot stop a second etcd member in the meantime. After a failure, the reboot no longer waits for that node.
@@ -86,7 +86,7 @@ def cancel_reboot(rolling: RollingOperation, now: float) -> RollingOperation:
         for entry in rolling.wave
     )
     node_ids = (*rolling.reboot.done_ids, *(entry.node_id for entry in wave))
-    return replace(rolling, error="", wave=wave, reboot=replace(rolling.reboot, node_ids=node_ids))
+    return replace(rolling, error="", wave=wave, reboot=replace(rolling.reboot, node_ids=node_ids), baseline=None)
 
 
 def _join_names(nodes: Sequence[Node]) -> str:

@@ -33,7 +33,7 @@ def list_remaining_waves(state: ClusterState) -> tuple[Wave, ...]:
         return ()
     staying, admitted = compute_cluster_diff(state).staying, {entry.node_id for entry in rolling.wave}
     remaining = sorted(
-        (node for node in staying if node.node.id not in admitted and _needs_turn(rolling, node)),
+        (node for node in staying if node.node.id not in admitted and needs_turn(rolling, node)),
         key=lambda node: (not _is_available(state, node), node.node.name),
     )
     workers = [node for node in staying if not node.is_control_plane]
@@ -42,7 +42,7 @@ def list_remaining_waves(state: ClusterState) -> tuple[Wave, ...]:
         *_group_workers(state, workers, (node for node in remaining if not node.is_control_plane)),
     )
     return tuple(
-        Wave(group, frozenset(node.node.id for node in group if _needs_drain(state, rolling, node))) for group in groups
+        Wave(group, frozenset(node.node.id for node in group if needs_drain(state, rolling, node))) for group in groups
     )
 
 
@@ -66,7 +66,8 @@ def _group_workers(
         yield from (tuple(nodes[start : start + size]) for start in range(0, len(nodes), size))
 
 
-def _needs_turn(rolling: RollingOperation, node: NodeDiff) -> bool:
+def needs_turn(rolling: RollingOperation, node: NodeDiff) -> bool:
+    """Return whether the operation has yet to reboot or change a node."""
     if rolling.kind is RollingKind.REBOOT:
         return node.node.id in rolling.reboot.node_ids and node.node.id not in rolling.reboot.done_ids
     if rolling.kind is RollingKind.CONVERSION:
@@ -74,7 +75,7 @@ def _needs_turn(rolling: RollingOperation, node: NodeDiff) -> bool:
     return any(task.component not in catalog.CONTROL_PLANE for task in node.replacement_tasks)
 
 
-def _needs_drain(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> bool:
+def needs_drain(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> bool:
     """Return whether a node is drained. An upgrade drains only the nodes whose kubelet gets another image."""
     current, desired = node.current.find_task(catalog.KUBELET), node.desired.find_task(catalog.KUBELET)
     if current is None or desired is None or not get_drain_seconds(state, rolling):

@@ -82,6 +82,8 @@ def _index_converting_nodes(state: ClusterState) -> Mapping[str, NodeDiff]:
 
 def _find_wave_wait(state: ClusterState, move: Move) -> str:
     stage = _index_wave_stages(state).get(move.node_id)
+    if stage is WaveStage.RECORD:
+        return f"waiting for the wave with {move.node} to start"
     if stage is WaveStage.DRAIN:
         return f"waiting for {move.node} to be drained"
     return "" if stage is WaveStage.WORK else "waiting for a later wave"

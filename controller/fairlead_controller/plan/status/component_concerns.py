@@ -8,7 +8,7 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.objects import iter_core_objects
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status, list_failed_files
-from fairlead_controller.plan.status.addon_health import compute_addon_object_statuses
+from fairlead_controller.plan.rollout.addon_health import compute_addon_object_statuses
 from fairlead_controller.plan.status.facts import HealthFacts, MemberFacts
 from fairlead_wire.protocol.assignment import ObservationReason
 from fairlead_wire.protocol.released_wording import shorten_log_excerpt

@@ -8,8 +8,8 @@ from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.memo import cache_per_instance
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status
+from fairlead_controller.plan.rollout.addon_health import can_query_apiserver, rank_severity
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
-from fairlead_controller.plan.status.addon_health import can_query_apiserver, rank_severity
 from fairlead_wire.protocol.assignment import ObservationReason, Subject
 from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.protocol.task import TaskState

@@ -25,7 +25,7 @@ from fairlead_controller.plan.rollout.node_diff import (
     sort_for_replacement,
 )
 from fairlead_wire.protocol.assignment import Removal, RemovalKind
-from fairlead_wire.protocol.object_targets import NodeDrain
+from fairlead_wire.protocol.object_targets import NodeDrain, WorkloadReadiness
 from fairlead_wire.protocol.task import TaskSpec, TaskState
 
 WAITING = "waiting"
@@ -78,11 +78,11 @@ class NodeStepBuilder:
         move = self._configure_move
         if move is not None:
             return Step(node_diff.node.name, OBJECTS, WAITING, move.waits_for)
-        # The progress of a drain is reported by the node removal that waits for it.
+        # The progress of a drain or a workload check is reported by the operation that waits for it.
         statuses = [
             get_object_status(self._observed, spec)
             for spec in iter_core_objects(node_diff.current)
-            if not isinstance(spec.target, NodeDrain)
+            if not isinstance(spec.target, (NodeDrain, WorkloadReadiness))
         ]
         statuses += (
             get_removal_status(self._observed, removal)

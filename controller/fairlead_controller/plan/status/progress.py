@@ -18,13 +18,13 @@ from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.observations import (
     ObservedStatus,
 )
+from fairlead_controller.plan.rollout.addon_health import AWAITING_CNI, compute_addon_object_statuses
 from fairlead_controller.plan.rollout.custom_cni import awaits_cni, find_nodes_without_cni
 from fairlead_controller.plan.rollout.node_diff import (
     NodeDiff,
     NodeRemoval,
     compute_cluster_diff,
 )
-from fairlead_controller.plan.status.addon_health import AWAITING_CNI, compute_addon_object_statuses
 from fairlead_controller.plan.status.cni import CNI, CNI_REMEDY
 from fairlead_controller.plan.status.connectivity_results import FailedCheck, find_failed_checks
 from fairlead_controller.plan.status.helm_releases import awaits_user, compute_helm_release_statuses

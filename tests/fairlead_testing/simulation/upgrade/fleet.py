@@ -23,7 +23,7 @@ from fairlead_wire.protocol.facts import Capability
 
 DETECTION_SECONDS = 25.0
 """The controller may need this long to notice a failed etcd member, and can stop another one until then."""
-_CAPABILITIES = (Capability.REHEARSAL.value, Capability.UPGRADE_REVIEW.value)
+_CAPABILITIES = (Capability.REHEARSAL.value, Capability.UPGRADE_REVIEW.value, Capability.WORKLOAD_READINESS.value)
 
 
 @dataclass

@@ -19,7 +19,6 @@ DRAIN_LIMITS = {Probe.VOLUME: 200}
 INGRESS_RESTART_LIMITS = {Probe.SITE: 20, Probe.SERVICE: 20, Probe.VOLUME: 20}
 """A new ingress pod returns 404 until it has its routes. Probes can miss that, so it is not a `KnownFault`."""
 INGRESS_OUTAGE = {Probe.PORT: KnownFault("A port is closed while its ingress pod is replaced.", 90)}
-EARLY_WAVE = {Check.EARLY_WAVE: KnownFault("A wave does not wait for the pods that the previous wave evicted.")}
 
 
 @contextmanager
@@ -97,7 +96,7 @@ def _list_upgrade_states(soak: Soak) -> list[str]:
 
 
 STEPS = [
-    Step("reboot", reboot_nodes, INGRESS_RESTART_LIMITS | DRAIN_LIMITS | {Probe.PORT: 240}, EARLY_WAVE),
+    Step("reboot", reboot_nodes, INGRESS_RESTART_LIMITS | DRAIN_LIMITS | {Probe.PORT: 240}),
     Step("agent-upgrade", upgrade_agents),
     Step("chart-upgrade", upgrade_chart),
 ]

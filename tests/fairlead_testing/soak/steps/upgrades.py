@@ -10,7 +10,7 @@ from fairlead_testing.soak.checks import assert_cluster_is_settled
 from fairlead_testing.soak.cluster import APPLY, CLUSTER, CURRENT_VERSION, PREVIOUS_VERSION, Soak
 from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.step import Step
-from fairlead_testing.soak.steps.maintenance import DRAIN_LIMITS, EARLY_WAVE, block_drains, watch_waves
+from fairlead_testing.soak.steps.maintenance import DRAIN_LIMITS, block_drains, watch_waves
 
 PLAN = "fairlead plan -f cluster.yaml --skip-check etcd-disk"
 BAD_FLAG = "goaway-chance"
@@ -78,6 +78,6 @@ def _import_images(soak: Soak) -> None:
 
 STEPS = [
     Step("undo-minor-upgrade", undo_minor_upgrade),
-    Step("minor-upgrade", upgrade_minor_version, DRAIN_LIMITS, EARLY_WAVE, after="undo-minor-upgrade"),
+    Step("minor-upgrade", upgrade_minor_version, DRAIN_LIMITS, after="undo-minor-upgrade"),
     Step("restore-previous-minor", restore_previous_version, dict.fromkeys(Probe, 180), after="minor-upgrade"),
 ]

@@ -1,0 +1,206 @@
+"""A wave of a reboot, an upgrade or a conversion waits until its workloads are as ready as before."""
+
+from dataclasses import replace
+
+import pytest
+
+from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.rolling_operation import RebootSettings, WaveStage
+from fairlead_controller.plan.catalog import CONTAINERD, KUBELET
+from fairlead_controller.plan.operations import lifecycle
+from fairlead_controller.plan.operations.node_waves import (
+    UNDRAINED_RECORD_SECONDS,
+    WORKLOAD_TIMEOUT_SECONDS,
+    find_wave_failure,
+    get_wave_deadline,
+)
+from fairlead_controller.plan.operations.progress import describe_failure, describe_wait
+from fairlead_controller.plan.operations.reboot import cancel_reboot, start_reboot
+from fairlead_testing.agent.fake_host import READY_PODS
+from fairlead_testing.planner.rolling_world import NEW_VERSION, OLD_VERSION, build_rolling_world
+from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.object_targets import WorkloadReadiness
+from fairlead_wire.protocol.workloads import decode_request
+
+SHORTFALL = "StatefulSet shop/db has 1 of 2 pods ready"
+
+
+def build_world(workers=0, capabilities=(Capability.WORKLOAD_READINESS, Capability.CONTAINERD), **overrides):
+    world = build_rolling_world(workers, **overrides)
+    world.nodes = tuple(replace(node, facts=replace(node.facts, capabilities=capabilities)) for node in world.nodes)
+    world.run()
+    return world
+
+
+def reboot(world):
+    world.reboot("lab-1", "lab-2", "lab-3")
+
+
+def upgrade(world):
+    world.submit(NEW_VERSION)
+
+
+def convert(world):
+    world.submit(OLD_VERSION, runtime="containerd")
+    world.store_rolling(lifecycle.advance(world.snapshot(), "", world.ticks).rolling)
+
+
+def start_and_block(start=reboot, **options):
+    """Run an operation until it waits for a workload that does not return."""
+    world = build_world(**options)
+    world.unready_workload = SHORTFALL
+    start(world)
+    world.run_until()
+    return world
+
+
+def list_stages(world):
+    return {entry.node_id.removeprefix("id-"): entry.stage for entry in world.rolling.wave}
+
+
+def list_requests(world):
+    specs = (spec for assignment in world.assignments.values() for spec in assignment.objects)
+    return {decode_request(spec) for spec in specs if isinstance(spec.target, WorkloadReadiness)}
+
+
+def finish(world):
+    world.settle_all()
+    world.run_until()
+    assert (world.cluster.rolling, world.list_cordoned(), list_requests(world)) == (None, set(), set())
+
+
+@pytest.mark.parametrize("start", [reboot, upgrade, convert])
+def test_next_wave_waits_until_the_workloads_are_ready_again(start):
+    world = start_and_block(start)
+    assert (list_stages(world), world.list_cordoned()) == ({"lab-1": WaveStage.RECOVER}, set())
+    assert [request.expected for request in list_requests(world)] == [READY_PODS]
+    assert SHORTFALL in describe_wait(world.snapshot(), world.rolling)
+    world.unready_workload = ""
+    finish(world)
+
+
+def test_last_wave_waits_too():
+    world = start_and_block(lambda world: world.reboot("lab-3"))
+    assert list_stages(world) == {"lab-3": WaveStage.RECOVER}
+
+
+def test_overdue_workload_stops_the_operation_until_it_is_skipped():
+    world = start_and_block()
+    deadline = world.rolling.wave[0].since + WORKLOAD_TIMEOUT_SECONDS
+    assert get_wave_deadline(world.snapshot(), world.ticks) == deadline
+    assert not find_wave_failure(world.snapshot(), world.rolling, deadline - 1)
+    world.cluster = lifecycle.advance(world.snapshot(), "", deadline)
+    failure = describe_failure(world.cluster, world.rolling)
+    assert SHORTFALL in failure
+    assert "--skip-workloads" in failure
+
+    world.cluster = lifecycle.resume(world.cluster, world.ticks)
+    world.run_until()
+    assert list_stages(world) == {"lab-1": WaveStage.RECOVER}
+    world.cluster = lifecycle.skip_workloads(world.cluster)
+    world.run_until()
+    assert list_stages(world) == {"lab-2": WaveStage.RECOVER}
+
+
+def test_canceled_reboot_waits_for_no_workload():
+    world = start_and_block()
+    world.store_rolling(cancel_reboot(world.rolling, world.ticks))
+    finish(world)
+
+
+def test_no_node_is_drained_before_the_pods_are_counted():
+    world = build_world()
+    world.is_api_down = True
+    reboot(world)
+    world.run_until()
+    world.ticks += UNDRAINED_RECORD_SECONDS
+    world.run_until()
+    assert (list_stages(world), world.list_cordoned()) == ({"lab-1": WaveStage.RECORD}, set())
+    assert find_wave_failure(world.snapshot(), world.rolling, world.ticks + world.rolling.reboot.drain_seconds)
+
+
+def test_reboot_without_a_drain_does_not_need_the_api():
+    world = build_world()
+    world.is_api_down = True
+    world.store_rolling(start_reboot("op-1", RebootSettings(("id-lab-1",), drain_seconds=0), world.ticks))
+    world.run_until()
+    assert list_stages(world) == {"lab-1": WaveStage.RECORD}
+    world.ticks += UNDRAINED_RECORD_SECONDS
+    finish(world)
+
+
+def test_paused_wave_does_not_time_out_and_counts_again_when_it_is_resumed():
+    world = build_world()
+    reboot(world)
+    world.run_until(lambda: bool(list_requests(world)))
+    world.cluster = lifecycle.pause(world.cluster)
+    world.ticks += 3600
+    world.run_until()
+    assert (list_stages(world), world.rolling.error) == ({"lab-1": WaveStage.RECORD}, "")
+    world.cluster = lifecycle.resume(world.cluster, world.ticks)
+    world.is_api_down = True
+    world.run_until()
+    assert world.rolling.baseline is None
+
+
+def test_time_limit_of_the_workloads_starts_when_the_last_node_is_back():
+    world = build_world(2)
+    world.submit(OLD_VERSION, workers={"maxUnavailable": "2"})
+    world.run()
+    world.unready_workload = SHORTFALL
+    world.undrainable.add("lab-5")
+    world.store_rolling(start_reboot("op-1", RebootSettings(("id-lab-4", "id-lab-5"), drain_seconds=9000), world.ticks))
+    world.run_until()
+    world.ticks += WORKLOAD_TIMEOUT_SECONDS
+    world.run_until()
+    assert list_stages(world) == {"lab-4": WaveStage.RECOVER, "lab-5": WaveStage.DRAIN}
+    world.undrainable.clear()
+    world.settle_all()
+    world.run_until()
+    assert (set(list_stages(world).values()), world.rolling.error) == ({WaveStage.RECOVER}, "")
+
+
+def test_conversion_can_be_undone_while_its_workloads_are_down():
+    world = start_and_block(convert)
+    assert list(world.list_tasks(CONTAINERD)) == ["lab-1"]
+    world.submit(OLD_VERSION)
+    world.run_until()
+    assert not world.list_tasks(CONTAINERD)
+    assert (list_stages(world), world.rolling.baseline.workloads) == ({"lab-1": WaveStage.RECOVER}, READY_PODS)
+
+
+def test_corrected_spec_reaches_the_node_whose_workloads_are_down():
+    world = start_and_block(upgrade)
+    world.store_rolling(replace(world.rolling, error="failed"))
+    before = world.list_tasks(KUBELET)
+    world.submit(NEW_VERSION, components={"kubelet": {"args": {"v": "3"}}})
+    world.run_until()
+    assert [node for node, task in world.list_tasks(KUBELET).items() if task != before[node]] == ["lab-1"]
+
+
+@pytest.mark.parametrize("was_healthy", [True, False])
+def test_wave_waits_only_for_the_addons_that_were_healthy(was_healthy):
+    world = build_world(addons={"metricsServer": True})
+    spec = next(spec for spec in world.assignments["id-lab-2"].objects if get_object_policy(spec).is_awaited)
+    world.reboot("lab-1")
+    if was_healthy:
+        world.run_until(lambda: bool(world.list_cordoned()))
+    world.unhealthy_objects.add(spec.name)
+    world.settle_all()
+    world.run_until()
+    assert (world.cluster.rolling is not None) is was_healthy
+
+
+def test_older_agents_get_no_request():
+    world = start_and_block(capabilities=())
+    assert world.cluster.rolling is None
+
+
+def test_older_edition_does_not_wait():
+    def reboot_older_cluster(world):
+        world.cluster = replace(world.cluster, edition=Edition(Edition.APPLICATION_UPTIME - 1))
+        world.run()
+        reboot(world)
+
+    assert start_and_block(reboot_older_cluster).cluster.rolling is None
