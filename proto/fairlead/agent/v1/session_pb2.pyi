@@ -64,6 +64,8 @@ class _SubjectEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Subject.Value
     """
     SUBJECT_ACTION: _Subject.ValueType  # 9
     """An action in the assignment."""
+    SUBJECT_WORKLOADS: _Subject.ValueType  # 10
+    """The ready pods of the workloads on a wave's nodes. The observation's `message` is machine-readable."""
 
 class Subject(_Subject, metaclass=_SubjectEnumTypeWrapper):
     """The type of subject that an observation describes."""
@@ -90,6 +92,8 @@ SUBJECT_CONDITION: Subject.ValueType  # 8
 """
 SUBJECT_ACTION: Subject.ValueType  # 9
 """An action in the assignment."""
+SUBJECT_WORKLOADS: Subject.ValueType  # 10
+"""The ready pods of the workloads on a wave's nodes. The observation's `message` is machine-readable."""
 Global___Subject: _TypeAlias = Subject  # noqa: Y015
 
 class _TaskState:

@@ -1478,19 +1478,23 @@ class ResumeRolloutRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     APPROVE_FIELD_NUMBER: _builtins.int
+    SKIP_WORKLOADS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     approve: _builtins.bool
     """Whether to approve the irreversible step of an operation that awaits approval. Default: true."""
+    skip_workloads: _builtins.bool
+    """Whether the current wave stops waiting for its workloads to be ready again. Later waves wait for theirs."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         approve: _builtins.bool | None = ...,
+        skip_workloads: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_approve", b"_approve", "approve", b"approve"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_approve", b"_approve", "approve", b"approve", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_approve", b"_approve", "approve", b"approve", "name", b"name", "skip_workloads", b"skip_workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__approve: _TypeAlias = _typing.Literal["approve"]  # noqa: Y015
     _WhichOneofArgType__approve: _TypeAlias = _typing.Literal["_approve", b"_approve"]  # noqa: Y015
