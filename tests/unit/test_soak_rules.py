@@ -30,7 +30,8 @@ def list_codes(problems):
 
 
 def build_samples(*states):
-    return [Sample(time, frozenset(cordoned), is_ready) for time, (cordoned, is_ready) in enumerate(states)]
+    """Build samples from the cordoned nodes and the starting pods, each of which is one character."""
+    return [Sample(time, frozenset(nodes), not pods, frozenset(pods)) for time, (nodes, pods) in enumerate(states)]
 
 
 def test_overlapping_failures_count_once_and_pauses_do_not_count():
@@ -69,13 +70,14 @@ def test_a_failed_write_is_not_acknowledged():
 
 
 def test_two_cordons_at_once_are_a_problem():
-    assert check_drains(build_samples(("a", True), ("b", True))) == []
-    assert list_codes(check_drains(build_samples(("a", True), ("ab", True)))) == [Check.PARALLEL_DRAINS]
+    assert check_drains(build_samples(("a", ""), ("b", ""))) == []
+    assert list_codes(check_drains(build_samples(("a", ""), ("ab", "")))) == [Check.PARALLEL_DRAINS]
 
 
 def test_a_drain_must_wait_for_the_pods_of_the_previous_drain():
-    assert check_waves(build_samples(("", True), ("a", False), ("", False), ("", True), ("b", False)), "ab") == []
-    early = build_samples(("", True), ("a", False), ("b", False))
+    assert check_waves(build_samples(("", ""), ("a", "1"), ("", "1"), ("", ""), ("b", "2")), "ab") == []
+    assert check_waves(build_samples(("", ""), ("a", "1"), ("", "1"), ("b", "2")), "ab") == []
+    early = build_samples(("", ""), ("a", "1"), ("b", "12"))
     assert list_codes(check_waves(early, "ab")) == [Check.EARLY_WAVE]
     assert list_codes(check_waves(early, "abc")) == [Check.UNSEEN_DRAIN]
 

@@ -50,11 +50,12 @@ class Request:
 
 @dataclass(frozen=True)
 class Sample:
-    """The cordoned nodes at one time, and whether the workload had all its ready pods."""
+    """The cordoned nodes at one time, whether the workload had all its ready pods, and its starting pods by UID."""
 
     time: float
     cordoned: frozenset[str]
     is_workload_ready: bool
+    starting_pods: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True)
@@ -148,11 +149,14 @@ def check_drains(samples: Iterable[Sample]) -> list[Problem]:
 
 
 def check_waves(samples: Sequence[Sample], nodes: Collection[str]) -> list[Problem]:
-    """Return a problem unless each node was cordoned, after the workload had recovered from the previous drain."""
+    """Return a problem unless each node was cordoned, after the workload had recovered from the previous drain.
+
+    A pod can become ready and the next drain can start between two samples, so the pod must be unready in both.
+    """
     if unseen := set(nodes).difference(*(sample.cordoned for sample in samples)):
         return [Problem(Check.UNSEEN_DRAIN, f"no sample shows the cordon of {sorted(unseen)}")]
     for before, after in pairwise(samples):
-        if (drained := after.cordoned - before.cordoned) and not before.is_workload_ready:
+        if (drained := after.cordoned - before.cordoned) and before.starting_pods & after.starting_pods:
             return [Problem(Check.EARLY_WAVE, f"{sorted(drained)} was cordoned while the workload was not ready")]
     return []
 

@@ -80,12 +80,14 @@ class Workload:
         return self._send_http(position, SITE_HOST, "GET", path).strip()
 
     def take_sample(self) -> Sample:
-        """Read the cordons and the pods' readiness."""
-        nodes = self.request_api("GET", "/api/v1/nodes?fieldSelector=spec.unschedulable=true")["items"]
+        """Read the pods and then the cordons, so that a sample never shows an eviction without its cordon."""
         pods = self.request_api("GET", "/api/v1/namespaces/default/pods?labelSelector=app")["items"]
+        nodes = self.request_api("GET", "/api/v1/nodes?fieldSelector=spec.unschedulable=true")["items"]
         ready = [pod["metadata"]["labels"]["app"] for pod in pods if is_ready(pod)]
         is_complete = all(ready.count(name) >= count for name, count in REPLICAS.items())
-        return Sample(time.time(), frozenset(node["metadata"]["name"] for node in nodes), is_complete)
+        unready = (pod["metadata"] for pod in pods if not is_ready(pod))
+        starting = frozenset(metadata["uid"] for metadata in unready if "deletionTimestamp" not in metadata)
+        return Sample(time.time(), frozenset(node["metadata"]["name"] for node in nodes), is_complete, starting)
 
     @contextmanager
     def run(self) -> Iterator[None]:
