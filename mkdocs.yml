@@ -38,6 +38,7 @@ nav:
       - guides/addons.md
       - guides/charts.md
       - guides/manifests.md
+      - guides/postgresql.md
       - guides/tenants.md
       - guides/images.md
   - Operate:

@@ -6,6 +6,7 @@ timeout.
 
 from __future__ import annotations
 
+import json
 import os
 import platform
 import shutil
@@ -29,6 +30,8 @@ _DEX_COMMIT = "20261021142137-75eb19238e10"
 _DEX_PACKAGE = "github.com/dexidp/dex/cmd/dex"
 _DEX_MODULES = (f"github.com/dexidp/dex/api/v2@v2.4.1-0.{_DEX_COMMIT}", f"{_DEX_PACKAGE}@v0.0.0-{_DEX_COMMIT}")
 _PEBBLE_PACKAGE = "github.com/letsencrypt/pebble/v2/cmd/pebble"
+CLOUDNATIVE_PG_VERSION = "1.31.0"
+_CLOUDNATIVE_PG_MODULE = "github.com/cloudnative-pg/cloudnative-pg"
 _SEAWEEDFS = "seaweedfs=4.18"
 _SEAWEEDFS_BUILDS = {"x86_64": "[sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288]"}
 _HELM_VERSION = "4.2.0"
@@ -97,6 +100,21 @@ def ensure_pebble() -> Path:
     return _ensure_go_program(_PEBBLE_PACKAGE, (f"{_PEBBLE_PACKAGE}@v2.10.3",))
 
 
+def ensure_cloudnative_pg() -> Path:
+    """Return the path of CloudNativePG's program, which is both the operator and the manager of each instance."""
+    package = f"{_CLOUDNATIVE_PG_MODULE}/cmd/manager"
+    return _ensure_go_program(package, (f"{package}@v{CLOUDNATIVE_PG_VERSION}",))
+
+
+def read_cloudnative_pg_manifest() -> str:
+    """Return the manifest that installs CloudNativePG, from its Go module."""
+    build_cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
+    with build_cache.create_scratch_dir() as scratch:
+        module = f"{_CLOUDNATIVE_PG_MODULE}@v{CLOUDNATIVE_PG_VERSION}"
+        download = json.loads(_run_go(build_cache, scratch, "mod", "download", "-json", module))
+    return Path(download["Dir"], "releases", f"cnpg-{CLOUDNATIVE_PG_VERSION}.yaml").read_text()
+
+
 def _ensure_go_program(package: str, modules: tuple[str, ...]) -> Path:
     """Return a program from the cache, or compile it. The last of `modules` is the package with its version."""
     build_cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
@@ -105,9 +123,6 @@ def _ensure_go_program(package: str, modules: tuple[str, ...]) -> Path:
     if path.exists():
         return path
     print(f"Compiling {name}. This can take several minutes.", flush=True)
-    step, search_path = StepReporter("go", ignore_progress, time.monotonic), os.environ.get("PATH", "")
-    go = toolchain.ensure_toolchain(build_cache, step, search_path, toolchain.DEFAULT_LOCATIONS, GO_VERSION)
-    environment = {**os.environ, **toolchain.build_go_environment(), "CGO_ENABLED": "0"}
     # `go install` refuses a module that has a `replace` directive, so a temporary module depends on it.
     with build_cache.create_scratch_dir() as scratch, build_cache.write_atomically(path) as temporary:
         for arguments in (
@@ -116,9 +131,18 @@ def _ensure_go_program(package: str, modules: tuple[str, ...]) -> Path:
             ("get", "-tool", modules[-1]),
             ("build", "-trimpath", "-gcflags=all=-N -l", "-o", str(temporary), package),
         ):
-            command = [go.program, *arguments]
-            subprocess.run(command, cwd=scratch, env=environment, check=True, timeout=INSTALL_TIMEOUT_SECONDS)
+            _run_go(build_cache, scratch, *arguments)
     return path
+
+
+def _run_go(build_cache: BuildCache, directory: Path, *arguments: str) -> bytes:
+    """Run the pinned Go toolchain, and return its standard output."""
+    step = StepReporter("go", ignore_progress, time.monotonic)
+    search_path = os.environ.get("PATH", "")
+    go = toolchain.ensure_toolchain(build_cache, step, search_path, toolchain.DEFAULT_LOCATIONS, GO_VERSION)
+    environment = {**os.environ, **toolchain.build_go_environment(), "CGO_ENABLED": "0"}
+    command = [go.program, *arguments]
+    return subprocess.check_output(command, cwd=directory, env=environment, timeout=INSTALL_TIMEOUT_SECONDS)
 
 
 @cache
@@ -138,6 +162,7 @@ def extract_program(recipe: str, path_in_image: str) -> Path:
 if __name__ == "__main__":
     for program in sys.argv[1:]:
         {
+            "cloudnative-pg": ensure_cloudnative_pg,
             "dex": ensure_dex,
             "helm": ensure_helm,
             "pebble": ensure_pebble,

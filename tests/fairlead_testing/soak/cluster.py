@@ -49,8 +49,8 @@ _LIST_COMPONENTS = "docker inspect $(docker ps -q --filter label=fairlead.compon
 class Model:
     """What the installation must contain. A kept lab stores it, so that a later run can continue."""
 
-    members: list[str] = field(default_factory=lambda: LAB.nodes[:3])
-    controller: str = LAB.nodes[0]
+    members: list[str]
+    controller: str
     version: str = PREVIOUS_VERSION
     site_version: int = 1
     acknowledged: list[Request] = field(default_factory=list)
@@ -68,14 +68,17 @@ class Soak:
 
     workload: Workload
 
-    def __init__(self, user: Workstation) -> None:
+    def __init__(self, user: Workstation, lab: Lab = LAB) -> None:
         self.user = user
-        self.installed = InstalledCluster(replace(LAB, servers=3), user)
+        self.lab = lab
+        self.installed = InstalledCluster(replace(lab, servers=3), user)
         self.random = Random(0)
         self._leaks: Counter[tuple[str, str]] = Counter()
-        self._model_file = LAB.directory / "model.pickle"
+        self._model_file = lab.directory / "model.pickle"
         self.is_prepared = self._model_file.exists()
-        self.model: Model = pickle.loads(self._model_file.read_bytes()) if self.is_prepared else Model()
+        self.model = Model(lab.nodes[:3], lab.nodes[0])
+        if self.is_prepared:
+            self.model = pickle.loads(self._model_file.read_bytes())
 
     def save_model(self) -> None:
         self._model_file.write_bytes(pickle.dumps(self.model))
@@ -145,7 +148,7 @@ class Soak:
     # Servers
 
     def list_addresses(self) -> list[str]:
-        return [get_server_address(LAB, node) for node in self.model.members]
+        return [get_server_address(self.lab, node) for node in self.model.members]
 
     def swap_member(self, old: str, new: str) -> None:
         """Replace a server in the model, and in the site's DNS records."""
@@ -155,11 +158,11 @@ class Soak:
     def reinstall_server(self, node: str) -> None:
         """Replace a server with an empty one that has the same name and address."""
         docker.run("rm", "--force", "--volumes", node)
-        docker.run("volume", "rm", "--force", *LAB.get_volumes(node))
+        docker.run("volume", "rm", "--force", *self.lab.get_volumes(node))
         remove_disk(node)
-        create_disk(LAB, node)
-        create_servers(LAB)
-        grant_ssh_access(self.user.home, LAB, has_jump_host=False)
+        create_disk(self.lab, node)
+        create_servers(self.lab)
+        grant_ssh_access(self.user.home, self.lab, has_jump_host=False)
 
     def place_site_replica(self, node: str) -> None:
         """Run exactly one of the site's replicas on a node, so that a fault of that node always hits the site."""
@@ -189,7 +192,7 @@ class Soak:
         def is_ignored(address: str) -> bool:
             return any(ip_address(address) in ip_network(network) for network in ignored)
 
-        before, self._leaks = self._leaks, count_leaked_packets(LAB, CLUSTER_CIDRS)
+        before, self._leaks = self._leaks, count_leaked_packets(self.lab, CLUSTER_CIDRS)
         leaked = {pair: count for pair, count in (self._leaks - before).items() if not any(map(is_ignored, pair))}
         return [Problem(Check.LEAKED_PACKETS, f"these packets left their server: {leaked}")] if leaked else []
 

@@ -19,10 +19,10 @@ from fairlead_testing.soak.workload import WRITES_NAMESPACE, Workload
 @contextmanager
 def run_soak_lab() -> Iterator[Soak]:
     """Run the installation, its bucket and its workload. FAIRLEAD_KEEP_LABS keeps the lab, and reuses a kept one."""
-    with open_workstation(LAB, _provide_fairlead, has_jump_host=False) as user:
+    with open_workstation(LAB, provide_fairlead, has_jump_host=False) as user:
         soak = Soak(user)
         if not soak.is_prepared:
-            _install(soak)
+            install_previous_version(soak)
         with run_s3_server(str(network.require_addresses(LAB).host), LAB.directory, is_persistent=True) as s3:
             (user.home / "credentials").write_text(s3.credentials_file.read_text())
             options = f"--endpoint {s3.endpoint} --credentials-file credentials"
@@ -39,13 +39,14 @@ def run_soak_lab() -> Iterator[Soak]:
                 yield soak
 
 
-def _provide_fairlead(home: Path) -> None:
+def provide_fairlead(home: Path) -> None:
+    """Give the user the CLI, and the bundles of both minor versions."""
     for version in (PREVIOUS_VERSION, CURRENT_VERSION):
         create_bundle(product_cli.find_executable("fairlead"), home / f"{version}.tar", version, ["--no-compress"])
     install_wheel(home)
 
 
-def _install(soak: Soak) -> None:
+def install_previous_version(soak: Soak) -> None:
     soak.installed.install(f"fairlead install --bundle {PREVIOUS_VERSION}.tar")
 
 

@@ -21,7 +21,7 @@ def undo_minor_upgrade(soak: Soak) -> None:
     """Stop one upgrade in its rehearsal, and undo another just before its point of no return."""
     _return_to_previous_version(soak)
     with soak.try_spec(kubernetes=CURRENT_VERSION):
-        _import_images(soak)
+        import_images(soak)
         with soak.expect_no_restart(), soak.try_spec(components={catalog.APISERVER: {"args": {BAD_FLAG: "0.9"}}}):
             assert BAD_FLAG in soak.user.run(APPLY, 1)
             soak.user.run(f"fairlead rollout undo {CLUSTER} -y")
@@ -37,7 +37,7 @@ def upgrade_minor_version(soak: Soak) -> None:
     soak.model.snapshot_before_upgrade = soak.create_snapshot()
     with watch_waves(soak):
         soak.edit_spec(kubernetes=CURRENT_VERSION)
-        _import_images(soak)
+        import_images(soak)
         with block_drains(soak) as budget:
             assert budget in soak.user.run(PLAN, 1)
         review = soak.user.json(PLAN, 2)["upgrade"]
@@ -71,7 +71,7 @@ def _return_to_previous_version(soak: Soak) -> None:
         soak.wait_for_workload()
 
 
-def _import_images(soak: Soak) -> None:
+def import_images(soak: Soak) -> None:
     images = f"--images-only --bundle {CURRENT_VERSION}.tar"
     soak.user.run(f"fairlead install {soak.model.controller} {images} {INSTALL_OPTIONS}")
 
