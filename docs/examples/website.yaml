@@ -23,6 +23,8 @@ spec:
         - name: nginx
           image: nginx
           readinessProbe: {tcpSocket: {port: 80}}
+          # During an update, the pod keeps serving until every node has stopped sending requests to it.
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
           volumeMounts: [{name: pages, mountPath: /usr/share/nginx/html}]
       volumes:
         - {name: pages, persistentVolumeClaim: {claimName: website}}

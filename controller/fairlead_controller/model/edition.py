@@ -90,6 +90,12 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "kubelet": "delays a shutdown or reboot by up to 90 seconds to terminate pods gracefully (a reboot then "
         "deletes their emptyDir data, and a pod without a Deployment or another controller does not return)",
     },
+    Edition.APPLICATION_UPTIME: {
+        "kube-controller-manager": "marks a silent node NotReady after 20 seconds instead of 50",
+        "kube-scheduler": "spreads a workload's replicas over nodes, even if one node has more free resources",
+        "kubelet": "reports every 5 seconds instead of 10",
+        "kube-apiserver": "lets new pods stay on a failed node for 30 seconds instead of 300",
+    },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""
 

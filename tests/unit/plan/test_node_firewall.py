@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.api.actions.agent_support import check_firewall_support
-from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import MoveAction
 from fairlead_controller.model.node import Fleet, NodeRecovery
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, RotationSettings
@@ -60,6 +60,7 @@ def test_existing_cluster_gets_the_firewall_with_an_apply_that_replaces_no_conta
     assert list_warned_nodes(world) == ["lab-1", "lab-2"]
     previous = world.cluster
     world.apply(workers={})
+    world.cluster = replace(world.cluster, edition=Edition.LEAK_GUARD)
     assert {move.action for move in world.plan()} == {MoveAction.CONFIGURE}
     assert any("10250" in note for note in list_firewall_notes(previous, world.cluster, world.snapshot().fleet))
     world.run()
@@ -178,7 +179,7 @@ def test_restored_database_keeps_the_ipv6_address_of_a_node_that_it_does_not_kno
 
 
 def test_coredns_responds_to_trusted_public_networks_without_a_restart():
-    world = run_world([build_public_node(1)])
+    world = run_world([build_public_node(1)], LATEST_EDITION)
     world.apply(workers={}, network={"trustedNetworks": ["198.51.100.0/24", "2001:db8::/32"]})
     assert {move.action for move in world.plan()} == {MoveAction.CONFIGURE}
     world.run()

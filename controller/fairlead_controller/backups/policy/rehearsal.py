@@ -7,12 +7,14 @@ from dataclasses import replace
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.components import kube_scheduler
 from fairlead_controller.plan.desired.components.registry import COMPONENTS, build_components
 from fairlead_controller.plan.desired.context import build_cluster_context, build_node_context
 from fairlead_controller.plan.rolling_tables import get_emulated_versions
 from fairlead_wire.kubernetes import encryption
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.component_files import is_component_file
+from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.protocol.verification import RehearsalRequest
 
 REHEARSED_COMPONENTS = (catalog.ETCD, catalog.APISERVER, catalog.CONTROLLER_MANAGER, catalog.SCHEDULER)
@@ -32,10 +34,15 @@ def build_rehearsal_request(state: ClusterState, node_id: str, record: SnapshotR
     return RehearsalRequest(
         record.name,
         record.snapshot.sha256,
-        tuple(component.task for component in components),
+        tuple(_omit_scheduler_config(component.task) for component in components),
         tuple(files.values()),
         get_emulated_versions(cluster).get(catalog.APISERVER, ""),
     )
+
+
+def _omit_scheduler_config(task: TaskSpec) -> TaskSpec:
+    """Remove the file that names the live kubeconfig. Its other settings are Fairlead's own, or are also flags."""
+    return replace(task, args=tuple(flag for flag in task.args if flag != f"--config={kube_scheduler.CONFIG_PATH}"))
 
 
 def _is_needed(file: FileSpec) -> bool:

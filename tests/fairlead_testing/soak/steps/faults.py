@@ -2,36 +2,55 @@
 
 from __future__ import annotations
 
+import time
+
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab.host import docker
-from fairlead_controller.plan import catalog
+from fairlead_controller.plan import catalog, ports
 from fairlead_testing.lab.network_partition import isolate_nodes
 from fairlead_testing.lab.systemd_servers import cut_power, power_on, run_on_server
-from fairlead_testing.soak.application import SITE
+from fairlead_testing.soak.application import REPLICAS, SITE, STORE
 from fairlead_testing.soak.cluster import APPLY, Soak
-from fairlead_testing.soak.history import KnownFault, Probe
+from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.step import Step
-from fairlead_testing.soak.workload import is_ready
 
-NODE_LOSS_LIMITS = {Probe.SITE: 25, Probe.SERVICE: 120, Probe.API: 45}
+NODE_LOSS_LIMITS = {Probe.SITE: 25, Probe.SERVICE: 70, Probe.API: 45}
 """Only the requests on open connections to a lost node need to fail. A Service has no retries."""
-SLOW_FAILOVER = {Probe.SITE: KnownFault("The ingress sends requests to a lost node until it is NotReady.", 120)}
+API_OUTAGE_SECONDS = 75
+"""Longer than a pod stays on a node that has stopped reporting."""
 STARVED_CPUS = 0.2
 
 
 def partition_node(soak: Soak) -> None:
-    """Drop all packets of a server with a replica of the site, until Kubernetes has noticed."""
+    """Drop all packets of a server with a replica of the site, until that replica runs on another server."""
     node = soak.random.choice(soak.model.members)
     soak.place_site_replica(node)
 
-    def has_noticed() -> bool:
+    def has_replaced_pod() -> bool:
         try:
-            return not is_ready(soak.workload.request_api("GET", f"/api/v1/nodes/{node}"))
+            return sum(pod_node != node for pod_node in soak.list_pods(SITE).values()) == REPLICAS[SITE]
         except OSError:
             return False
 
     with isolate_nodes(node):
-        soak.wait_for(f"{node} is NotReady", has_noticed)
+        wait_until(has_replaced_pod, description="the replica is replaced", timeout=150, advice=str, period=1)
     soak.wait_until_ready()
+
+
+def block_api_servers(soak: Soak) -> None:
+    """Keep all kubelets from reporting. The site must stay up, and keep its pods when the API servers return."""
+    pods = soak.list_pods(SITE) | soak.list_pods(STORE)
+    chain = f"chain input {{ type filter hook input priority -10; tcp dport {ports.APISERVER} drop; }}"
+    try:
+        for node in soak.model.members:
+            run_on_server(node, f"echo 'table inet soak {{ {chain}; }}' | nft -f -")
+        time.sleep(API_OUTAGE_SECONDS)
+    finally:
+        for node in soak.model.members:
+            run_on_server(node, "nft delete table inet soak")
+    soak.wait_for_workload()
+    soak.wait_until_ready()
+    assert soak.list_pods(SITE) | soak.list_pods(STORE) == pods
 
 
 def flush_firewall(soak: Soak) -> None:
@@ -51,12 +70,14 @@ def starve_cpu(soak: Soak) -> None:
     node = soak.random.choice(soak.model.members)
     current = soak.inspect_components(node)[catalog.SCHEDULER]["Args"]
     soak.edit_spec(components={catalog.SCHEDULER: {"args": {"v": "2" if "--v=1" in current else "1"}}})
+    pods = soak.list_pods(SITE)
     docker.run("update", f"--cpu-quota={int(STARVED_CPUS * 100_000)}", node)
     try:
         soak.user.run(APPLY)
     finally:
         docker.run("update", "--cpu-quota=-1", node)
     assert soak.inspect_components(node)[catalog.SCHEDULER]["Args"] != current
+    assert soak.list_pods(SITE) == pods
     soak.wait_until_ready()
 
 
@@ -77,7 +98,8 @@ def restart_daemons(soak: Soak) -> None:
 
 
 STEPS = [
-    Step("partition", partition_node, NODE_LOSS_LIMITS | {Probe.PORT: 180, Probe.VOLUME: 240}, SLOW_FAILOVER),
+    Step("partition", partition_node, NODE_LOSS_LIMITS | {Probe.PORT: 180, Probe.VOLUME: 240}),
+    Step("api-outage", block_api_servers, {Probe.API: 180}),
     Step("firewall-flush", flush_firewall, dict.fromkeys(Probe, 60) | {Probe.API: 0}),
     Step("starved-cpu", starve_cpu),
     Step("power-loss", cut_all_power, dict.fromkeys(Probe, 240)),

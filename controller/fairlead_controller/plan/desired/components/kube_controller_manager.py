@@ -44,6 +44,8 @@ API_BURST = 200
 
 With the default burst of 30, it waits 5 seconds for its own rate limiter. The sustained rate stays at the default.
 """
+_NODE_FAILURE_FLAGS = {"node-monitor-grace-period": "20s", "node-monitor-period": "2s"}
+"""The default is 50 seconds, during which Services send requests to a failed node. Kubelets report every 5 seconds."""
 SIGNER_KEY = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.key"
 """The cluster CA key, in a directory that only this component mounts."""
 SIGNER_CERTIFICATE = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.crt"
@@ -117,6 +119,7 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "tls-private-key-file": paths.get_key_path(serving),
         "profiling": "false",
         **({"kube-api-burst": str(API_BURST)} if node.cluster.cluster.edition >= Edition.REAL_HOSTS else {}),
+        **(_NODE_FAILURE_FLAGS if node.cluster.cluster.edition >= Edition.APPLICATION_UPTIME else {}),
         **build_cipher_flags(node, CONTROLLER_MANAGER),
         **({"terminated-pod-gc-threshold": "1000"} if resolve_security(node.cluster.cluster).is_cis else {}),
     }

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from contextlib import suppress
+
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import SCHEDULER
 from fairlead_controller.plan.desired import certificates, kubeconfig
@@ -19,7 +23,8 @@ from fairlead_controller.plan.desired.components.component_spec import (
 from fairlead_controller.plan.desired.components.metrics_listeners import BIND_ADDRESS
 from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_flags
 from fairlead_controller.plan.desired.context import NodeContext
-from fairlead_controller.plan.desired.rendering import render_flags
+from fairlead_controller.plan.desired.rendering import render_config, render_flags
+from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import TaskSpec
 
 OWNED_FLAGS = split_names(
@@ -27,6 +32,13 @@ OWNED_FLAGS = split_names(
     tls-cert-file tls-private-key-file client-ca-file requestheader-client-ca-file master config"""
 )
 START_TIMEOUT_SECONDS = 180
+CONFIG_PATH = f"{paths.get_config_dir(SCHEDULER)}/config.yaml"
+_TRUE = ("true", "t", "1")
+_SCORE_WEIGHTS = {"TaintToleration": 9, "NodeAffinity": 6, "PodTopologySpread": 6, "InterPodAffinity": 6}
+"""Three times the defaults, so that spreading replicas outweighs free resources and a cached image.
+
+A pod's own preferences keep their weight relative to the spreading.
+"""
 
 
 def build(node: NodeContext) -> ComponentSpec:
@@ -38,16 +50,41 @@ def build(node: NodeContext) -> ComponentSpec:
         certificates.build_loopback_serving_cert(SCHEDULER, node),
     )
     directories = (paths.get_config_dir(SCHEDULER), paths.get_cert_dir(SCHEDULER))
+    defaults = _build_default_flags(node)
+    user_flags = get_user_flags(node, SCHEDULER, HEALTH_PATHS)
+    files = [kubeconfig_file]
+    if node.edition >= Edition.APPLICATION_UPTIME:
+        defaults["config"] = CONFIG_PATH
+        files.append(_build_config_file(defaults | user_flags))
     task = TaskSpec(
         SCHEDULER,
         node.get_image(SCHEDULER),
         entrypoint=("/usr/local/bin/kube-scheduler",),
-        args=render_flags(_build_default_flags(node), get_user_flags(node, SCHEDULER, HEALTH_PATHS)),
+        args=render_flags(defaults, user_flags),
         mounts=mount_read_only(*directories, paths.CA_DIRECTORY),
-        inputs=(replace_on_change(kubeconfig_file), *reread_on_change((*ca, *certs))),
+        inputs=(*map(replace_on_change, files), *reread_on_change((*ca, *certs))),
         probe=build_https_probe(ports.SCHEDULER, "/readyz", START_TIMEOUT_SECONDS),
     )
-    return ComponentSpec(task, (kubeconfig_file, *ca), certs)
+    return ComponentSpec(task, (*files, *ca), certs)
+
+
+def _build_config_file(flags: Mapping[str, str]) -> FileSpec:
+    """Build the configuration file. It repeats the flags that kube-scheduler ignores if it has such a file."""
+    connection: dict[str, object] = {"kubeconfig": flags["kubeconfig"]}
+    for name, key, convert in (("content-type", "contentType", str), ("qps", "qps", float), ("burst", "burst", int)):
+        with suppress(ValueError):  # kube-scheduler reports an invalid flag
+            if value := flags.get(f"kube-api-{name}"):
+                connection[key] = convert(value)
+    weights = [{"name": name, "weight": weight} for name, weight in _SCORE_WEIGHTS.items()]
+    content = {
+        "apiVersion": "kubescheduler.config.k8s.io/v1",
+        "kind": "KubeSchedulerConfiguration",
+        "clientConnection": connection,
+        "enableProfiling": flags["profiling"].lower() in _TRUE,
+        "enableContentionProfiling": flags.get("contention-profiling", "true").lower() in _TRUE,
+        "profiles": [{"schedulerName": "default-scheduler", "plugins": {"multiPoint": {"enabled": weights}}}],
+    }
+    return FileSpec.from_content(CONFIG_PATH, render_config(content), mode=0o600)
 
 
 def _build_default_flags(node: NodeContext) -> dict[str, str]:

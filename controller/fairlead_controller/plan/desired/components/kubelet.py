@@ -182,6 +182,8 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
         "healthzPort": ports.KUBELET_HEALTH,
         "failSwapOn": False,
         "seccompDefault": True,
+        # The kubelet renews its Lease after a quarter of this time. A restart must not exhaust the node's grace period.
+        **({"nodeLeaseDurationSeconds": 20} if node.edition >= Edition.APPLICATION_UPTIME else {}),
         **_build_streaming_config(node),
         **_build_volume_plugin_config(node),
         **_build_limits_config(node),

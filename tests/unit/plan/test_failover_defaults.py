@@ -1,0 +1,47 @@
+"""The settings that move pods away from a failed node, and that spread replicas."""
+
+import json
+from dataclasses import replace
+
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.components.kube_scheduler import CONFIG_PATH
+from fairlead_testing.planner.rehearsals import build_request
+from fairlead_testing.planner.world import World, build_cluster, build_node
+
+
+def build_assignment(edition=LATEST_EDITION, **components):
+    world = World((build_node(1),), replace(build_cluster(components=components), edition=edition))
+    world.run()
+    return world.assignments["id-lab-1"]
+
+
+def read_file(assignment, path):
+    return next((json.loads(file.content) for file in assignment.files if file.path == path), None)
+
+
+def test_a_node_can_miss_two_reports_before_it_is_not_ready():
+    assignment = build_assignment()
+    assert "--node-monitor-grace-period=20s" in assignment.find_task(catalog.CONTROLLER_MANAGER).args
+    [path] = (flag.partition("=")[2] for flag in assignment.find_task(catalog.KUBELET).args if "--config=" in flag)
+    renewal_seconds = read_file(assignment, path).get("nodeLeaseDurationSeconds", 40) / 4
+    assert 3 * renewal_seconds < 20
+
+
+def test_an_older_revision_keeps_the_defaults_of_kubernetes():
+    assignment = build_assignment(Edition.LEAK_GUARD)
+    assert "node-monitor" not in " ".join(assignment.find_task(catalog.CONTROLLER_MANAGER).args)
+    assert read_file(assignment, CONFIG_PATH) is None
+
+
+def test_the_schedulers_file_repeats_the_flags_that_it_overrides():
+    args = {"kube-api-qps": "75.5", "kube-api-burst": "150", "profiling": "true"}
+    config = read_file(build_assignment(**{catalog.SCHEDULER: {"args": args}}), CONFIG_PATH)
+    assert (config["clientConnection"]["qps"], config["clientConnection"]["burst"]) == (75.5, 150)
+    assert config["enableProfiling"]
+    assert not read_file(build_assignment(), CONFIG_PATH)["enableProfiling"]
+
+
+def test_a_rehearsed_scheduler_does_not_use_the_live_kubeconfig():
+    [scheduler] = (task for task in build_request({}).tasks if task.component == catalog.SCHEDULER)
+    assert not any(flag.startswith("--config=") for flag in scheduler.args)
