@@ -179,7 +179,7 @@ remove_agent() {
     remove_containers 'name=^fairlead-agent-updater$' 'name=^fairlead-agent$' label=fairlead.agent label=fairlead.seed label=fairlead.temporary
     remove_volume_jobs
     docker volume rm --force fairlead-seed >/dev/null
-    for name in agent kubelet cri-dockerd containerd api-proxy keepalived network-policies gateway-api acme-issuer helm registry restic cni-base network-base python-base; do remove_images "fairlead/$name"; done
+    for name in agent kubelet cri-dockerd containerd api-proxy keepalived network-policies gateway-api ingress-gate acme-issuer helm registry restic cni-base network-base python-base; do remove_images "fairlead/$name"; done
     has_container "$controller" || remove_images fairlead/controller # the spare image for a takeover
   fi
   remove_docker_settings

@@ -9,7 +9,8 @@ from threading import Thread
 
 import pytest
 
-from fairlead_testing.lab.issuer_setup import FOREIGN, INGRESS, OWN_SECRETS, SILENT, run_issuer_setup
+from fairlead_testing.lab.ingress_setup import INGRESS
+from fairlead_testing.lab.issuer_setup import FOREIGN, OWN_SECRETS, SILENT, run_issuer_setup
 from fairlead_testing.lab.workloads import eventually, wait_for_value
 from fairlead_wire.protocol.acme import ProblemReason
 

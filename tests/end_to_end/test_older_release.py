@@ -120,7 +120,7 @@ def test_an_upgrade_keeps_containers_and_the_objects_of_manifests(lab: MixedLab,
 
     # The older release would have deleted this claim, because its prune annotation is not exactly "false".
     file.write_text("# own" + MANIFESTS.rpartition("---")[0].replace(", password: b", ""))
-    load_images(lab, "coredns", "cri-dockerd", "network-policies", "traefik", "gateway-api")
+    load_images(lab, "coredns", "cri-dockerd", "network-policies", "traefik", "gateway-api", "ingress-gate")
     lab.apply(**overrides)
     replaced = {name for name, _ in get_container_ids(lab.wait_for_health()).items() - containers.items()}
     announced = {name for name in COMPONENTS if list_edition_changes(name, Edition.LIGHT_ADDONS)}

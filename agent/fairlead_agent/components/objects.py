@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from fairlead_agent.components.config_reloads import find_reload_problem
 from fairlead_agent.components.field_ownership import MANAGER
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
@@ -88,7 +89,7 @@ class KubernetesApplier:
 
     async def _check_readiness(self, live: Mapping[str, Any]) -> ApplyResult:
         """Return whether an applied object is ready, consulting its pods for the reason if it is not."""
-        problem = find_readiness_problem(live)
+        problem = find_readiness_problem(live) or await find_reload_problem(self._spec_api, live)
         if problem and (path := build_pods_path(live)):
             pods = []
             with suppress(ApiFailure):  # The object stays unready, with a less specific reason.

@@ -22,6 +22,7 @@ MODULE_CPU_SECONDS = {
     "restic": 30.0,
     "acme-issuer": 8.0,
     "image-service": 5.0,
+    "ingress-gate": 2.0,
 }
 """The cost of compiling a Go module with an empty Go cache, on a typical virtual machine."""
 DEFAULT_MODULE_CPU_SECONDS = 50.0

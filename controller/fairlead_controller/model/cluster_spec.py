@@ -327,6 +327,9 @@ class IngressTimeouts(_Part):
     idle: Duration = "3m"
 
 
+_Hostname = Annotated[str, Field(pattern=DOMAIN_PATTERN, max_length=253)]
+
+
 class Ingress(Addon):
     """Settings of the ingress add-on.
 
@@ -340,6 +343,14 @@ class Ingress(Addon):
     forward_auth: dict[Name, Url] = Field(default_factory=dict)
     allow_external_names: bool = False
     acme: Acme | None = Field(default=None, exclude_if=lambda value: value is None)
+    # These are omitted if unset, so that stored specs do not change.
+    trusted_proxies: tuple[_Cidr, ...] = Field(default=(), max_length=200, exclude_if=lambda value: not value)
+    proxy_protocol: tuple[_Cidr, ...] = Field(default=(), max_length=200, exclude_if=lambda value: not value)
+    redirects: dict[_Hostname, _Hostname] = Field(
+        default_factory=dict, max_length=200, exclude_if=lambda value: not value
+    )
+    redirect_to_https: bool = Field(default=False, exclude_if=lambda value: not value)
+    access_log: bool = Field(default=False, exclude_if=lambda value: not value)
 
     @property
     def fixed_addresses(self) -> tuple[Address, ...]:

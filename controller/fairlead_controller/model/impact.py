@@ -13,6 +13,7 @@ class ImpactKind(StrEnum):
     ADDRESS_IN_USE = "address-in-use"
     INGRESS_UNPROTECTED = "ingress-unprotected"
     INGRESS_COLLISION = "ingress-collision"
+    INGRESS_ROUTING_CHANGED = "ingress-routing-changed"
     CERTIFICATES_CHANGED = "certificates-changed"
     NETWORK_POLICY_CONFLICT = "network-policy-conflict"
     WORKLOAD_REJECTED = "workload-rejected"

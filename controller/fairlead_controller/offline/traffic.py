@@ -15,7 +15,7 @@ from fairlead_controller.model.cluster_spec import Cidr, ClusterConfig, ControlP
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.component_ports import TCP, UDP, Bind
-from fairlead_controller.plan.desired.addons import ingress
+from fairlead_controller.plan.desired.addons import traefik_config
 from fairlead_controller.plan.desired.node_firewall import DEFAULT_NODE_PORTS, read_node_port_range
 from fairlead_controller.plan.desired.node_ports import list_node_ports
 from fairlead_controller.plan.validation.preflight.firewall import list_required_packets
@@ -54,7 +54,7 @@ def list_public_ports(
     is_filtered = has_firewall and firewall.enabled
     entries = []
     if has_ingress_host_ports(spec):
-        entries.append((TCP, ", ".join(map(str, ingress.PORTS.values())), "ingress"))
+        entries.append((TCP, ", ".join(map(str, traefik_config.PORTS.values())), "ingress"))
     for owner, port in list_node_ports(spec.network, list_new_cluster_addons(spec), is_control_plane):
         networks = {ports.DNS: firewall.dns, ports.APISERVER: firewall.api_server}.get(port.number, ())
         if port.bind is not Bind.LOOPBACK and (not is_filtered or _allows_any_client(networks)):

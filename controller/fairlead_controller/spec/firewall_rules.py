@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec, Firewall
 from fairlead_controller.plan import ports
-from fairlead_controller.plan.desired.addons import ingress
+from fairlead_controller.plan.desired.addons import traefik_config
 from fairlead_controller.plan.desired.node_firewall import read_node_port_range
 from fairlead_wire.errors import Problem
 
@@ -42,7 +42,7 @@ def _explain_unfilterable_node_ports(spec: ClusterConfig) -> str:
     span = read_node_port_range(spec)
     if span is None or not 0 < span[0] <= span[1] <= MAX_PORT:
         return "requires the API server's flag `service-node-port-range` to be a range, such as 30000-32767."
-    if included := [port for port in (*ingress.PORTS.values(), ports.APISERVER) if span[0] <= port <= span[1]]:
+    if included := [port for port in (*traefik_config.PORTS.values(), ports.APISERVER) if span[0] <= port <= span[1]]:
         return (
             f"would also restrict port {included[0]}, which is in `service-node-port-range`. Narrow that range, or "
             "remove this field."

@@ -22,6 +22,7 @@ ADDON_IMAGES: Mapping[str, AddonImage] = {
     "metallb-speaker": AddonImage("quay.io/metallb/speaker:v0.16.2", "MetalLB"),
     "traefik": AddonImage("docker.io/library/traefik:v3.8.0", "Traefik", "MIT"),
     "gateway-api": AddonImage("fairlead/gateway-api:v1.7.0", "Gateway API and kubectl"),
+    "ingress-gate": AddonImage("fairlead/ingress-gate:1", "Fairlead"),
     "acme-issuer": AddonImage("fairlead/acme-issuer:1", "Fairlead"),
 }
 """The images by the name of their recipe in deploy/images.

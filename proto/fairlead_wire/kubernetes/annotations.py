@@ -17,6 +17,11 @@ from fairlead_wire.kubernetes.prune_rules import find_keep_reason
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 OWNER, AWAIT = "fairlead.dev/owner", "fairlead.dev/await"
+LOADED_AT = "fairlead.dev/loaded-at"
+"""Marks an awaited ConfigMap that its pods reload. The value is a port and a path, such as "8080/loaded/1f3a".
+
+A pod returns status 404 for that path until it has loaded this content. An agent then copies the annotation to the pod.
+"""
 MANIFESTS = "manifests"
 """The `OWNER` value of objects from the user's manifests."""
 JOB_VERSION, RUN_ONCE = "fairlead.dev/job-version", "once"

@@ -160,7 +160,7 @@ def test_network_policy_is_enforced_from_the_first_packet(family, outside, node,
     block = {"ipBlock": {"cidr": str(ip_network(outside[0]))}}
     targets = {**list_pod_targets(admin, family), **list_node_targets(family, HOST_NETWORK_PORT), "block": outside}
     pod = build_web_pod(name, node)
-    command = pod["spec"]["containers"][0]["command"]
+    command = pod["spec"]["containers"][-1]["command"]
     command[-1] = f"({build_connect_script(targets)}) > /tmp/first; {command[-1]}"
     egress = [DNS_EGRESS_RULE, {"to": [*peers, block]}]
     admin.apply_objects(build_network_policy(name, ingress=[{"from": peers}], egress=egress), pod)

@@ -37,6 +37,7 @@ LAB = Lab("soak", 4)
 CLUSTER = "main"
 PREVIOUS_VERSION, CURRENT_VERSION = "v1.36.8", "v1.37.2"
 SSH_OPTIONS = "--sudo-password-file password -y"
+PLAN = "fairlead plan -f cluster.yaml --skip-check etcd-disk"
 APPLY = "fairlead apply -f cluster.yaml -y --skip-check etcd-disk"
 WORKLOAD_KUBECONFIG = "workload.kubeconfig"
 WAIT_SECONDS = 600

@@ -77,8 +77,11 @@ def succeed(fairlead, *arguments):
 @pytest.mark.parametrize(
     ("spec", "added"),
     [
-        (SPEC + "  addons: {ingress: {hostPorts: true}}", ["gateway-api", "traefik"]),
-        (SPEC + "  addons: {ingress: {hostPorts: true, acme: a@b.test}}", ["acme-issuer", "gateway-api", "traefik"]),
+        (SPEC + "  addons: {ingress: {hostPorts: true}}", ["gateway-api", "ingress-gate", "traefik"]),
+        (
+            SPEC + "  addons: {ingress: {hostPorts: true, acme: a@b.test}}",
+            ["acme-issuer", "gateway-api", "ingress-gate", "traefik"],
+        ),
         (SPEC.replace("true", "true, address: 192.0.2.200"), ["keepalived"]),
         (SPEC.replace("containerd", "docker"), ["cri-dockerd"]),
         (SPEC + "  workers: {}\n  pools: {old: {match: {a: b}, runtime: docker}}", ["cri-dockerd"]),

@@ -57,7 +57,7 @@ def test_a_client_has_the_versions_and_flags_of_kubernetes(name: str) -> None:
     assert (CATALOG.modules[name].cgo, CATALOG.modules[name].flags) == (False, ())
 
 
-@pytest.mark.parametrize("name", ["acme-issuer", "etcd", "image-service", "registry", "restic"])
+@pytest.mark.parametrize("name", ["acme-issuer", "etcd", "image-service", "ingress-gate", "registry", "restic"])
 def test_other_programs_share_the_libraries_of_kubernetes(name: str) -> None:
     assert go_pins.get_shared_versions(CATALOG, name)
     test_a_client_has_the_versions_and_flags_of_kubernetes(name)

@@ -38,7 +38,15 @@ def test_source_build_uses_nothing_from_upstream() -> None:
 def test_upstream_build_compiles_only_what_upstream_does_not_release(release: str) -> None:
     planned = plan_builds(UPSTREAM, list_kubernetes_release_recipes(release, RECIPES, for_lab=True), set().__contains__)
     compiled = {binary.name for binary in list_needed_binaries(UPSTREAM, planned) if not UPSTREAM.find_download(binary)}
-    assert compiled == {"acme-issuer", "cri-dockerd", "image-service", "network-policies", "registry", "restic"}
+    assert compiled == {
+        "acme-issuer",
+        "cri-dockerd",
+        "image-service",
+        "ingress-gate",
+        "network-policies",
+        "registry",
+        "restic",
+    }
     [kubelet] = UPSTREAM.list_downloads(RECIPES.resolve_for_release("kubelet", release))
     assert kubelet.url == f"https://dl.k8s.io/release/{release}/kubernetes-node-linux-arm64.tar.gz"
 

@@ -125,7 +125,7 @@ def test_without_a_redirect_no_existing_object_changes():
     before, after = get_objects(converge(None)), get_objects(converge({"email": EMAIL, "redirect": False}))
     assert before.items() <= after.items()
     assert "acme" not in json.dumps(before)
-    assert "redirect" not in json.dumps(after)
+    assert "--redirect-middleware" not in json.dumps(after)
 
 
 def test_the_issuer_can_read_secrets_only_in_its_own_namespace():

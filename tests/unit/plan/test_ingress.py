@@ -7,16 +7,19 @@ import pytest
 
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan.desired.addons.ingress_annotations import find_unenforced_annotations
+from fairlead_controller.plan.desired.spec_images import list_revision_image_names
 from fairlead_controller.plan.impact import addons as impacts
 from fairlead_controller.plan.validation.preflight.network import check_ports
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.controller.cluster_client import SPEC
+from fairlead_testing.planner.ingresses import build_ingress
 from fairlead_testing.planner.preflight import build_case
 from fairlead_testing.planner.world import World, build_cluster, build_converged_world, build_node
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.inspection import Listener
 
 POOL = {"loadBalancer": {"addresses": ["172.30.0.200/30"]}}
+DAEMON_SET = "daemonset/fairlead-ingress/traefik"
 HOST_PORTS, BALANCED = {"ingress": {"hostPorts": True}}, {**POOL, "ingress": True}
 
 
@@ -41,12 +44,52 @@ def test_the_address_and_timeouts_reach_traefik():
     assert {
         "--entrypoints.web.transport.respondingtimeouts.readtimeout=30m",
         "--entrypoints.websecure.transport.respondingtimeouts.writetimeout=2h",
-    } <= set(get_pod_template(objects)["spec"]["containers"][0]["command"])
+    } <= set(get_pod_template(objects)["spec"]["containers"][-1]["command"])
 
 
-def test_a_changed_allow_list_replaces_the_pods():
-    before, after = (build_objects({"allowLists": {"office": [cidr]}}) for cidr in ("10.0.0.0/8", "10.1.0.0/16"))
-    assert get_pod_template(before) != get_pod_template(after)
+@pytest.mark.parametrize(
+    ("settings", "replaces_pods"),
+    [
+        ({"allowLists": {"office": ["10.1.0.0/16"]}}, False),
+        ({"forwardAuth": {"sso": "http://sso/"}}, False),
+        ({"redirects": {"example.com": "www.example.com"}}, False),
+        ({"redirectToHttps": True}, False),
+        ({"acme": "ops@shop.test"}, False),
+        ({"timeouts": {"read": "1h"}}, True),
+        ({"trustedProxies": ["198.51.100.0/24"]}, True),
+        ({"proxyProtocol": ["198.51.100.0/24"]}, True),
+        ({"accessLog": True}, True),
+    ],
+)
+def test_the_plan_names_an_outage_exactly_if_a_setting_replaces_the_pods(settings, replaces_pods):
+    old, new = (build_cluster(addons={"ingress": {"hostPorts": True, **fields}}) for fields in ({}, settings))
+    before, after = (converge_objects(World((build_node(1),), cluster))[DAEMON_SET] for cluster in (old, new))
+    assert (before != after) == replaces_pods
+    assert any(impact.outage for impact in impacts.list_impacts(old, new)) == replaces_pods
+
+
+def test_the_plan_for_the_new_edition_names_the_outage_and_the_changed_routes():
+    new = build_cluster(addons=HOST_PORTS)
+    old = replace(new, edition=Edition.LEAK_GUARD)
+    assert [impact.kind for impact in impacts.list_impacts(old, new) if impact.outage] == ["pods-evicted"]
+    ingresses = [build_ingress("shop/root", "web"), build_ingress("shop/api", "api", path="/api")]
+    for name, path in (
+        ("won", "/api/health"),
+        ("lost", "/api/a"),
+        ("long", f"/api/{'a' * 40}"),
+        ("other", "/apiary/a"),
+    ):
+        ingresses.append(build_ingress(f"shop/{name}", "web", path=path))
+        ingresses[-1]["spec"]["rules"][0]["http"]["paths"][0]["pathType"] = "Exact"
+    [check] = impacts.plan_checks(old, new)
+    found = [(impact.subject, impact.outage) for impact in check.find({"ingresses": ingresses})]
+    assert found == [("ingress/shop/api", False), ("ingress/shop/won", True)]
+
+
+def test_an_older_revision_needs_no_image_for_the_gate():
+    cluster = build_cluster(addons=HOST_PORTS)
+    old_images = list_revision_image_names(replace(cluster, edition=Edition.LEAK_GUARD))
+    assert list_revision_image_names(cluster) - old_images == {"ingress-gate"}
 
 
 @pytest.mark.parametrize("resource", ["listenersets/status", "clustertrustbundles"])
@@ -71,6 +114,11 @@ def test_a_controller_upgrade_alone_changes_neither_the_pods_nor_admission():
         ({"forwardAuth": {"sso": "http://user:password@sso/"}}, "forwardAuth.sso"),
         ({"forwardAuth": {"sso": "http://sso/{{ env }}"}}, "forwardAuth.sso"),
         ({"allowExternalNames": True}, "allowExternalNames"),
+        ({"trustedProxies": ["198.51.100.0/24", "0.0.0.0/0"]}, "trustedProxies.1"),
+        ({"proxyProtocol": ["10.0.0.0/8"]}, "proxyProtocol.0"),
+        ({"redirects": {"a.test": "b.test", "b.test": "a.test"}}, "redirects.a.test"),
+        ({"redirects": {"a.test": "https://b.test/"}}, "redirects.a.test"),
+        ({"redirects": {"a.test": "b.test`) || Host(`c.test"}}, "redirects.a.test"),
     ],
 )
 def test_invalid_settings_are_refused(ingress, path):
@@ -115,7 +163,7 @@ def test_host_ports_can_be_enabled_and_disabled(pool, service_type):
     assert "- remove deployment/fairlead-ingress/traefik" in world.plan()[0].details
     objects = converge_objects(world)
     daemon_set = objects["daemonset/fairlead-ingress/traefik"]["spec"]
-    [container] = daemon_set["template"]["spec"]["containers"]
+    container = daemon_set["template"]["spec"]["containers"][-1]
     assert [port["hostPort"] for port in container["ports"]] == [80, 443]
     assert "maxSurge" not in daemon_set["updateStrategy"]["rollingUpdate"]
     assert "hostNetwork" not in daemon_set["template"]["spec"]
@@ -158,7 +206,7 @@ def test_plan_names_other_pods_with_the_same_host_ports():
     ("old", "new", "kinds"),
     [
         ({}, HOST_PORTS, []),
-        (HOST_PORTS, POOL | HOST_PORTS, []),
+        (HOST_PORTS, POOL | HOST_PORTS, ["pods-evicted"]),
         (HOST_PORTS, BALANCED, ["address-lost"]),
         (BALANCED, POOL | HOST_PORTS, ["pods-evicted"]),
     ],

@@ -23,7 +23,8 @@ class BuildEstimate:
 def choose_quick_addons(lab: Lab, source: ImageSource) -> AddonSet:
     """Return all add-ons if their images are cached or can be pulled, and otherwise the basic add-ons."""
     _resolve_origin(lab, source, AddonSet.BASIC)
-    others = [name for name in ADDON_SET_IMAGES[AddonSet.ALL] if name not in ADDON_SET_IMAGES[AddonSet.BASIC]]
+    cheap = (*ADDON_SET_IMAGES[AddonSet.BASIC], "ingress-gate")  # The gate always compiles, within seconds.
+    others = [name for name in ADDON_SET_IMAGES[AddonSet.ALL] if name not in cheap]
     return AddonSet.BASIC if source.estimate_cost(others).compiles else AddonSet.ALL
 
 

@@ -15,7 +15,7 @@ ADDON_SET_IMAGES: Mapping[AddonSet, tuple[str, ...]] = {
     AddonSet.NONE: (),
     AddonSet.BASIC: _BASIC_IMAGES,
     AddonSet.USUAL: _USUAL_IMAGES,
-    AddonSet.ALL: (*_USUAL_IMAGES, "metallb-controller", "metallb-speaker", "traefik", "gateway-api"),
+    AddonSet.ALL: (*_USUAL_IMAGES, "metallb-controller", "metallb-speaker", "traefik", "gateway-api", "ingress-gate"),
 }
 
 

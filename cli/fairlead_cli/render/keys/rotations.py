@@ -59,6 +59,8 @@ def _list_consequences(preview: certificates_pb2.RotationPreview) -> Iterator[st
         yield "No component restarts."
     if preview.restarted_addons:
         yield f"The pods of these add-ons are replaced: {', '.join(preview.restarted_addons)}."
+    if preview.ingress_outage:
+        yield "Warning: ports 80 and 443 of each node are closed for several seconds while its ingress pod is replaced."
     if preview.outage:
         yield (
             "Warning: the cluster has fewer than three control plane nodes, so restarts interrupt the Kubernetes API. "

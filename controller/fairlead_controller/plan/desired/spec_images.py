@@ -7,15 +7,16 @@ from collections.abc import Collection
 from fairlead_controller.model.addons import get_enabled_addons
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.pools import list_runtimes
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.registry import ADDONS, list_addon_image_names, list_chart_image_names
 from fairlead_controller.plan.pod_runtimes import RUNTIMES
 
 
-def list_image_names(spec: ClusterConfig, addons: Collection[str]) -> frozenset[str]:
+def list_image_names(spec: ClusterConfig, addons: Collection[str], edition: Edition = LATEST_EDITION) -> frozenset[str]:
     """Return the catalog names of the images for a spec and its enabled add-ons."""
-    names = {*catalog.CONTROL_PLANE, catalog.PAUSE, *list_addon_image_names(addons)}
+    names = {*catalog.CONTROL_PLANE, catalog.PAUSE, *list_addon_image_names(addons, edition)}
     if spec.charts:
         names.add(catalog.HELM)
     for runtime in list_runtimes(spec):
@@ -28,4 +29,5 @@ def list_image_names(spec: ClusterConfig, addons: Collection[str]) -> frozenset[
 
 def list_revision_image_names(cluster: Cluster) -> frozenset[str]:
     """Return the catalog names of the images for a revision, which can also uninstall releases."""
-    return list_image_names(cluster.spec.spec, get_enabled_addons(cluster)).union(list_chart_image_names(cluster))
+    names = list_image_names(cluster.spec.spec, get_enabled_addons(cluster), cluster.edition)
+    return names.union(list_chart_image_names(cluster))

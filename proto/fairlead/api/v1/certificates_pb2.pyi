@@ -399,12 +399,15 @@ class RotationPreview(_message.Message):
     OUTAGE_FIELD_NUMBER: _builtins.int
     DEPENDENTS_FIELD_NUMBER: _builtins.int
     RESTARTED_ADDONS_FIELD_NUMBER: _builtins.int
+    INGRESS_OUTAGE_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     certificates: _builtins.int
     """The number of node certificates that are reissued."""
     outage: _builtins.bool
     """Whether the restarts interrupt the Kubernetes API, because the cluster has too few control plane nodes."""
+    ingress_outage: _builtins.bool
+    """Whether ports 80 and 443 of each node close for several seconds, because its ingress pod is replaced."""
     @_builtins.property
     def keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of the CAs and keys, as in `ClusterKey.name`. Empty if only the nodes' certificates are reissued."""
@@ -436,10 +439,11 @@ class RotationPreview(_message.Message):
         outage: _builtins.bool = ...,
         dependents: Global___KeyDependents | None = ...,
         restarted_addons: _abc.Iterable[_builtins.str] | None = ...,
+        ingress_outage: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dependents", b"dependents"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "cluster", b"cluster", "dependents", b"dependents", "keys", b"keys", "outage", b"outage", "phases", b"phases", "restarted_addons", b"restarted_addons", "restarts", b"restarts"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "cluster", b"cluster", "dependents", b"dependents", "ingress_outage", b"ingress_outage", "keys", b"keys", "outage", b"outage", "phases", b"phases", "restarted_addons", b"restarted_addons", "restarts", b"restarts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -976,8 +976,9 @@ class Impact(_message.Message):
     """The kind of impact: `address-lost`, `address-in-use`, `ingress-unprotected`, `network-policy-conflict`,
     `workload-rejected`, `object-rejected`, `quota-exceeded`, `access-remains`, `several-default-classes`,
     `data-deleted`, `object-kept`, `data-stranded`, `pod-stranded`, `pods-evicted`, `backup-schedule-changed`,
-    `certificates-changed`, `crd-fields-lost`, `values-replaced`, `release-conflict`, `protection-removed` or
-    `ingress-collision`. The kind is `unknown` if the cluster could not be queried. Later versions can add kinds.
+    `certificates-changed`, `crd-fields-lost`, `values-replaced`, `release-conflict`, `protection-removed`,
+    `ingress-collision` or `ingress-routing-changed`. The kind is `unknown` if the cluster could not be queried. Later
+    versions can add kinds.
     """
     subject: _builtins.str
     """The affected object, such as `service/shop/web`. Empty if `kind` is `unknown`."""

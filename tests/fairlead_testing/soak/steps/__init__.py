@@ -1,6 +1,15 @@
 """All steps of the soak test. Each module ends with its `STEPS`."""
 
-from fairlead_testing.soak.steps import faults, maintenance, pod_network, restores, rotations, servers, upgrades
+from fairlead_testing.soak.steps import (
+    faults,
+    ingress,
+    maintenance,
+    pod_network,
+    restores,
+    rotations,
+    servers,
+    upgrades,
+)
 
-_MODULES = (upgrades, maintenance, rotations, restores, servers, faults, pod_network)
+_MODULES = (upgrades, maintenance, rotations, restores, servers, faults, pod_network, ingress)
 STEPS = [step for module in _MODULES for step in module.STEPS]

@@ -139,4 +139,5 @@ async def build_rotation_preview(
         outage=effects.has_outage,
         dependents=await find_dependents(deps, state, candidate),
         restarted_addons=effects.addons,
+        ingress_outage=effects.has_ingress_outage,
     )

@@ -17,7 +17,7 @@ from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.pem import has_only_certificates
-from fairlead_controller.plan.desired.addons import ingress
+from fairlead_controller.plan.desired.addons import ingress, traefik_config
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.addons.workload import Workload, build_http_probes, build_namespace
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
@@ -96,11 +96,11 @@ def _build_flags(settings: Acme) -> Iterator[str]:
     yield f"--listen=:{_PORT}"
     yield f"--email={settings.email}"
     yield f"--directory={settings.directory}"
-    yield f"--ingress-host={ingress.TRAEFIK}.{ingress.NAMESPACE}"
+    yield f"--ingress-host={traefik_config.TRAEFIK}.{traefik_config.NAMESPACE}"
     if settings.certificate_authority:
         yield f"--ca-file={_CA_DIRECTORY}/{_CA_FILE}"
     if settings.redirect:
-        yield f"--redirect-middleware={ingress.REDIRECT_MIDDLEWARE}@file"
+        yield f"--redirect-middleware={traefik_config.REDIRECT_MIDDLEWARE}@file"
 
 
 def _build_proxy_variables(spec: ClusterConfig) -> list[Document]:

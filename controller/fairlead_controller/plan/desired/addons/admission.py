@@ -115,7 +115,12 @@ def _build_policy_and_binding(
 
 def build_mutating_policy(name: str, constraints: Document, when: str, path: str, value: str) -> Iterator[Document]:
     """Build an admission policy and binding that set the field at `path`. `when` and `value` are CEL expressions."""
-    patch = {"expression": f"[JSONPatch{{op: 'add', path: '{path}', value: {value}}}]"}
+    return build_patching_policy(name, constraints, when, f"[JSONPatch{{op: 'add', path: '{path}', value: {value}}}]")
+
+
+def build_patching_policy(name: str, constraints: Document, when: str, patches: str) -> Iterator[Document]:
+    """Build an admission policy and binding that apply `patches`, a CEL expression for a list of JSON patches."""
+    patch = {"expression": patches}
     spec = {
         "matchConstraints": constraints,
         "matchConditions": [{"name": "meant", "expression": when}],

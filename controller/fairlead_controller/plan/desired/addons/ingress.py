@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from fairlead_controller.model import addons
 from fairlead_controller.model.cluster_spec import ClusterConfig, Ingress, Workers
-from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.model.impact import Impact, ImpactKind
-from fairlead_controller.plan.addresses import (
-    ADDRESS_POOL_ADVICE,
-    get_load_balancer_ranges,
-    join_families,
-)
-from fairlead_controller.plan.desired.addons import admission, ingress_annotations
+from fairlead_controller.plan.addresses import get_load_balancer_ranges, join_families
+from fairlead_controller.plan.desired.addons import admission, ingress_annotations, ingress_checks, traefik_config
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
+from fairlead_controller.plan.desired.addons.traefik_config import (
+    CONFIG_DIRECTORY,
+    CONFIG_FILE,
+    NAMESPACE,
+    PING_PORT,
+    PORTS,
+    REDIRECT_MIDDLEWARE,
+    TRAEFIK,
+)
 from fairlead_controller.plan.desired.addons.workload import (
     NAME_LABEL,
     Workload,
@@ -26,7 +28,6 @@ from fairlead_controller.plan.desired.addons.workload import (
     mark_awaited,
 )
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
-from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import (
     READ_VERBS,
     Document,
@@ -34,40 +35,16 @@ from fairlead_controller.plan.k8s_objects import (
     build_document,
     build_rule,
 )
-from fairlead_wire.errors import Problem
-from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
+from fairlead_wire.kubernetes.annotations import LOADED_AT
+from fairlead_wire.protocol import node_exclusion
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
-NAMESPACE = INGRESS_NAMESPACE
 GATEWAY_GROUP = "gateway.networking.k8s.io"
-TRAEFIK = "traefik"
 GATEWAY_CRDS = "gateway-api"
-PORTS = {"web": 80, "websecure": 443}
-REDIRECT_MIDDLEWARE = "redirect-https"
-_PING_PORT = 8080
-_MIDDLEWARES_FILE = "middlewares.yaml"
-_CONTAINER: Document = {
-    "command": [
-        TRAEFIK,
-        *(f"--entrypoints.{name}.address=:{port}" for name, port in {**PORTS, "traefik": _PING_PORT}.items()),
-        *(f"--entrypoints.{name}.asdefault" for name in PORTS),
-        # Keep accepting requests briefly, because nodes learn of a terminating pod with a delay.
-        *(f"--entrypoints.{name}.transport.lifecycle.requestacceptgracetimeout=2s" for name in PORTS),
-        "--entrypoints.websecure.http.tls",
-        "--ping",
-        "--global.checknewversion=false",
-        "--global.sendanonymoususage=false",
-    ],
-    "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
-    **build_http_probes(_PING_PORT, "/ping", "/ping"),
-}
-_SERVICE_STATUS_FLAGS = (
-    f"--providers.kubernetesingress.ingressendpoint.publishedservice={NAMESPACE}/{TRAEFIK}",
-    f"--providers.kubernetesgateway.statusaddress.service.namespace={NAMESPACE}",
-    f"--providers.kubernetesgateway.statusaddress.service.name={TRAEFIK}",
-)
-_NODE_STATUS_FLAGS = ("--providers.kubernetesingress.reportnodeinternalips", "--providers.kubernetesgateway")
-"""Traefik lists all nodes in the status of an Ingress. It has no such option for a Gateway."""
+GATE = "ingress-gate"
+_READY = "traefik-ready"
+_INGRESS_PROBE, _GATEWAY_PROBE = "/ready/ingress", "/ready/gateway"
+"""The paths that the gate waits for. Each redirects once Traefik has loaded that API's objects."""
 _POD = {
     "terminationGracePeriodSeconds": 15,
     "securityContext": {"sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}]},
@@ -98,19 +75,23 @@ _TRAEFIK_3_8_RULES = (
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
     """Yield the Kubernetes objects of the ingress add-on."""
     settings = cluster.spec.spec.addons.ingress or Ingress()
-    traefik = Workload(NAMESPACE, TRAEFIK, cluster.get_addon_image(TRAEFIK), _CONTAINER, _POD)
+    edition = cluster.cluster.edition
     has_load_balancer = addons.LOAD_BALANCER in cluster.addons
-    traefik = _add_flags(traefik, *(_SERVICE_STATUS_FLAGS if has_load_balancer else _NODE_STATUS_FLAGS))
+    container = {
+        "command": traefik_config.build_command(cluster.cluster),
+        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
+        **build_http_probes(PING_PORT, "/ping", "/ping"),
+    }
+    traefik = Workload(NAMESPACE, TRAEFIK, cluster.get_addon_image(TRAEFIK), container, _POD)
     yield build_namespace(NAMESPACE, "privileged" if settings.host_ports else "baseline")  # baseline forbids hostPort
-    if cluster.cluster.edition >= Edition.STRICTER_ADDONS:
+    if edition >= Edition.STRICTER_ADDONS:
         yield from ingress_annotations.build_policies()
-        traefik = _add_flags(traefik, *_build_flags(settings))
-    if middlewares := _build_middlewares(settings):
-        content = to_canonical_json({"http": {"middlewares": middlewares}})
-        # Named for its content: a change replaces the pods, and `apply` waits until they enforce it.
-        name = f"middlewares-{compute_digest(content.encode())[:8]}"
-        yield build_document("v1", "ConfigMap", f"{NAMESPACE}/{name}", data={_MIDDLEWARES_FILE: content})
-        traefik = _mount_middlewares(traefik, name)
+    if edition >= Edition.APPLICATION_UPTIME:
+        yield from ingress_annotations.build_protocol_policy()
+        traefik = _add_gate(traefik, cluster.get_addon_image(GATE))
+    if config_map := _build_config_map(settings, edition):
+        yield config_map
+        traefik = _mount_config_map(traefik, config_map["metadata"]["name"])
     yield from traefik.build_rbac(
         (
             build_rule(READ_VERBS, "services secrets configmaps namespaces nodes"),
@@ -119,9 +100,11 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
             build_rule("update", "ingresses/status", "networking.k8s.io"),
             build_rule(READ_VERBS, "*", GATEWAY_GROUP),
             build_rule("update", " ".join(f"{resource}/status" for resource in _GATEWAY_RESOURCES), GATEWAY_GROUP),
-            *(_TRAEFIK_3_8_RULES if cluster.cluster.edition >= Edition.REAL_HOSTS else ()),
+            *(_TRAEFIK_3_8_RULES if edition >= Edition.REAL_HOSTS else ()),
         )
     )
+    if settings.host_ports and edition >= Edition.APPLICATION_UPTIME:
+        traefik = replace(traefik, pod={**traefik.pod, "affinity": node_exclusion.AFFINITY})
     if settings.host_ports:
         yield _build_daemon_set(traefik, cluster.spec.spec.workers or Workers())
     else:
@@ -140,6 +123,12 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     )
     yield add_annotations(ingress_class, {"ingressclass.kubernetes.io/is-default-class": "true"})
     yield from _build_gateway_objects(cluster)
+    if edition >= Edition.APPLICATION_UPTIME:
+        yield from _build_probe_routes()
+    if settings.redirects and settings.acme is not None:
+        # The issuer obtains certificates for the hostnames of Ingresses. The ConfigMap has the routes.
+        rules = [{"host": host} for host in sorted(settings.redirects)]
+        yield _build_ingress("redirects", rules)
 
 
 def _build_family_policy(spec: ClusterConfig, settings: Ingress) -> Document:
@@ -165,42 +154,60 @@ def _build_daemon_set(traefik: Workload, workers: Workers) -> Document:
     return replace(traefik, container={**traefik.container, "ports": ports}).build_daemon_set(workers.max_unavailable)
 
 
-def _build_flags(settings: Ingress) -> Iterator[str]:
-    """Yield the Traefik flags for the user's timeout and ExternalName settings."""
-    for entry_point in PORTS:
-        for name, duration in settings.timeouts:
-            yield f"--entrypoints.{entry_point}.transport.respondingtimeouts.{name}timeout={duration}"
-    if settings.allow_external_names:
-        yield "--providers.kubernetesingress.allowexternalnameservices"
+def _build_config_map(settings: Ingress, edition: Edition) -> Document | None:
+    """Build the ConfigMap with Traefik's middlewares and redirects. `apply` waits until every pod enforces it."""
+    if edition >= Edition.APPLICATION_UPTIME:
+        config, loaded_path = traefik_config.build_dynamic_config(settings)
+        data = {CONFIG_FILE: to_canonical_json(config)}
+        config_map = build_document("v1", "ConfigMap", f"{NAMESPACE}/{TRAEFIK}", data=data)
+        return mark_awaited(add_annotations(config_map, {LOADED_AT: f"{PING_PORT}{loaded_path}"}))
+    if not (middlewares := traefik_config.build_user_middlewares(settings)):
+        return None
+    content = to_canonical_json({"http": {"middlewares": middlewares}})
+    name = f"middlewares-{compute_digest(content.encode())[:8]}"
+    return build_document("v1", "ConfigMap", f"{NAMESPACE}/{name}", data={CONFIG_FILE: content})
 
 
-def _build_middlewares(settings: Ingress) -> Document:
-    """Return the Traefik middlewares for the user's allow lists, forward auth URLs and HTTPS redirect, by name."""
-    allow_lists = {
-        f"allow-{name}": {"ipAllowList": {"sourceRange": [*map(str, cidrs)]}}
-        for name, cidrs in settings.allow_lists.items()
-    }
-    forward_auth = {f"auth-{name}": {"forwardAuth": {"address": url}} for name, url in settings.forward_auth.items()}
-    middlewares: Document = {**allow_lists, **forward_auth}
-    if settings.acme is not None and settings.acme.redirect:
-        # Browsers would keep a permanent redirect after the user disables it.
-        middlewares[REDIRECT_MIDDLEWARE] = {"redirectScheme": {"scheme": "https", "permanent": False}}
-    return middlewares
-
-
-def _add_flags(traefik: Workload, *flags: str) -> Workload:
-    """Return the Traefik workload with additional command-line flags."""
-    return replace(traefik, container={**traefik.container, "command": [*traefik.container["command"], *flags]})
-
-
-def _mount_middlewares(traefik: Workload, config_map: str) -> Workload:
-    """Return the Traefik workload with the ConfigMap of middlewares mounted and loaded."""
-    traefik = _add_flags(traefik, f"--providers.file.filename=/etc/middlewares/{_MIDDLEWARES_FILE}")
+def _mount_config_map(traefik: Workload, name: str) -> Workload:
     return replace(
         traefik,
-        container={**traefik.container, "volumeMounts": [{"name": "middlewares", "mountPath": "/etc/middlewares"}]},
-        pod={**traefik.pod, "volumes": [{"name": "middlewares", "configMap": {"name": config_map}}]},
+        container={**traefik.container, "volumeMounts": [{"name": "middlewares", "mountPath": CONFIG_DIRECTORY}]},
+        pod={**traefik.pod, "volumes": [{"name": "middlewares", "configMap": {"name": name}}]},
     )
+
+
+def _add_gate(traefik: Workload, image: str) -> Workload:
+    """Return the Traefik workload with the container that blocks its ports until it has its routes and certificates.
+
+    A probe of port 80 passes the gate, so the pod is ready exactly when clients can connect.
+    """
+    gate = {"name": "gate", "image": image, "resources": {"requests": {"cpu": "5m", "memory": "8Mi"}}}
+    startup_probe = {"tcpSocket": {"port": PORTS["web"]}, "periodSeconds": 1, "failureThreshold": 300}
+    return replace(traefik, sidecars=(gate,), container={**traefik.container, "startupProbe": startup_probe})
+
+
+def _build_ingress(name: str, rules: Sequence[Document]) -> Document:
+    spec = {"ingressClassName": TRAEFIK, "rules": rules}
+    return build_document("networking.k8s.io/v1", "Ingress", f"{NAMESPACE}/{name}", spec=spec)
+
+
+def _build_probe_routes() -> Iterator[Document]:
+    """Yield the routes that the gate waits for. They are on Traefik's internal port, and reach no backend."""
+    backend = {"service": {"name": TRAEFIK, "port": {"name": "web"}}}
+    rule = {"http": {"paths": [{"path": _INGRESS_PROBE, "pathType": "Exact", "backend": backend}]}}
+    annotations = {
+        "traefik.ingress.kubernetes.io/router.entrypoints": TRAEFIK,
+        "traefik.ingress.kubernetes.io/router.middlewares": f"{REDIRECT_MIDDLEWARE}@file",
+    }
+    yield add_annotations(_build_ingress(_READY, [rule]), annotations)
+    gateway = {"gatewayClassName": TRAEFIK, "listeners": [{"name": TRAEFIK, "protocol": "HTTP", "port": PING_PORT}]}
+    yield build_document(f"{GATEWAY_GROUP}/v1", "Gateway", f"{NAMESPACE}/{_READY}", spec=gateway)
+    redirect = {
+        "matches": [{"path": {"type": "Exact", "value": _GATEWAY_PROBE}}],
+        "filters": [{"type": "RequestRedirect", "requestRedirect": {"scheme": "https"}}],
+    }
+    route = {"parentRefs": [{"name": _READY}], "rules": [redirect]}
+    yield build_document(f"{GATEWAY_GROUP}/v1", "HTTPRoute", f"{NAMESPACE}/{_READY}", spec=route)
 
 
 def _build_gateway_objects(cluster: ClusterContext) -> Iterator[Document]:
@@ -228,118 +235,12 @@ def _build_gateway_objects(cluster: ClusterContext) -> Iterator[Document]:
     )
 
 
-def _check_settings(spec: ClusterConfig) -> Iterator[Problem]:
-    """Yield a problem if the ingress address is outside the load balancer's addresses, or ExternalNames are combined
-    with tenants.
-    """
-    ingress = spec.addons.ingress
-    field_path = "spec.addons.ingress"
-    if ingress is None or not ingress.enabled:
-        return
-    with suppress(ValueError):  # the load balancer add-on reports an invalid pool
-        for address in ingress.fixed_addresses:
-            if not any(address in span for span in get_load_balancer_ranges(spec)):
-                yield Problem(
-                    f"{field_path}.address",
-                    f"{address} is not in loadBalancer.addresses. Use an IP address from that list.",
-                )
-    if ingress.allow_external_names and spec.tenants:
-        problem = (
-            "cannot be used with tenants, because a tenant could reach any address through an ExternalName Service. "
-            "Remove this field or the tenants."
-        )
-        yield Problem(f"{field_path}.allowExternalNames", problem)
-
-
-def _check_requirements(spec: ClusterConfig) -> Iterator[Problem]:
-    """Yield a problem if clients could not reach Traefik, or if its pods could not start."""
-    is_on = addons.read_addon_switches(spec).get
-    if is_on(addons.INGRESS) and not is_on(addons.LOAD_BALANCER) and not addons.has_ingress_host_ports(spec):
-        yield Problem(
-            "spec.addons.ingress",
-            "requires hostPorts or the loadBalancer add-on. Set `ingress: {hostPorts: true}` to use ports 80 and 443 "
-            f"of the nodes, or set spec.addons.loadBalancer.addresses to {ADDRESS_POOL_ADVICE}",
-        )
-    if is_on(addons.INGRESS) and addons.has_always_pull_images(spec):
-        yield Problem(
-            "spec.addons.ingress",
-            "cannot be used with the AlwaysPullImages admission plugin, because the ingress image is not in any "
-            "public registry. Disable the ingress add-on or AlwaysPullImages.",
-        )
-
-
-def _list_address_notes(spec: ClusterConfig) -> Iterator[str]:
-    """Yield a note if a single fixed address leaves the load balancer's IPv6 addresses unused."""
-    ingress = spec.addons.ingress
-    has_one_address = ingress is not None and ingress.enabled and len(ingress.fixed_addresses) == 1
-    if has_one_address and any(span.version == 6 for span in get_load_balancer_ranges(spec)):
-        yield (
-            "The ingress controller gets no IPv6 address from the load balancer, because spec.addons.ingress.address "
-            "has none. To serve both families, list one IPv4 and one IPv6 address in that field."
-        )
-
-
-def list_host_port_outages(old: Cluster, new: Cluster) -> Iterator[Impact]:
-    """Yield the outages of a revision that enables or disables the host ports of the ingress add-on."""
-    if addons.has_ingress_host_ports(old.spec.spec) == addons.has_ingress_host_ports(new.spec.spec):
-        return
-    if addons.has_ingress_host_ports(old.spec.spec):
-        message = (
-            "Ingresses and Gateway API routes stop responding on ports 80 and 443 of the nodes. Update the DNS records "
-            "that point to the nodes."
-        )
-        yield Impact(ImpactKind.ADDRESS_LOST, f"daemonset/{NAMESPACE}/{TRAEFIK}", message, outage=True)
-    if {addons.INGRESS, addons.LOAD_BALANCER} <= addons.get_enabled_addons(old) & addons.get_enabled_addons(new):
-        message = (
-            "All Traefik pods are replaced at once, because hostPorts changes. The ingress controller's load balancer "
-            "address does not respond until a new pod is ready."
-        )
-        yield Impact(ImpactKind.PODS_EVICTED, f"service/{NAMESPACE}/{TRAEFIK}", message, outage=True)
-
-
-def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
-    """Yield the impact checks for a revision that adds the ingress admission policy or host ports.
-
-    An admission policy applies only to later writes.
-    """
-    has_policy = addons.INGRESS in addons.get_enabled_addons(old) and old.edition >= Edition.STRICTER_ADDONS
-    if addons.INGRESS in addons.get_enabled_addons(new) and not has_policy:
-        yield ImpactCheck("the annotations of existing Ingresses", ("ingresses",), _find_unprotected_ingresses)
-    if addons.has_ingress_host_ports(new.spec.spec) and not addons.has_ingress_host_ports(old.spec.spec):
-        yield ImpactCheck("which pods use host ports 80 and 443", ("pods",), _find_host_port_conflicts)
-
-
-def _find_unprotected_ingresses(objects: Objects) -> Iterator[Impact]:
-    """Yield an impact for each Ingress with access control annotations that Traefik ignores."""
-    for ingress in objects["ingresses"]:
-        if annotations := ingress_annotations.find_unenforced_annotations(ingress):
-            name = format_name(ingress)
-            message = (
-                f"Ingress {name} is open to everyone, because Traefik does not enforce {', '.join(annotations)}. Use "
-                "allowLists or forwardAuth in spec.addons.ingress instead."
-            )
-            yield Impact(ImpactKind.INGRESS_UNPROTECTED, f"ingress/{name}", message)
-
-
-def _find_host_port_conflicts(objects: Objects) -> Iterator[Impact]:
-    """Yield an impact for each other pod with one of Traefik's host ports. Preflight checks find only sockets."""
-    for pod in objects["pods"]:
-        if pod["metadata"]["namespace"] == NAMESPACE or pod.get("status", {}).get("phase") in ("Succeeded", "Failed"):
-            continue
-        ports = (port for container in pod["spec"]["containers"] for port in container.get("ports") or ())
-        if any(port.get("hostPort") in PORTS.values() and port.get("protocol", "TCP") == "TCP" for port in ports):
-            message = (
-                f"Pod {format_name(pod)} uses host port 80 or 443. Traefik preempts that pod, or cannot start on its "
-                "node. Remove the pod's hostPort first."
-            )
-            yield Impact(ImpactKind.ADDRESS_IN_USE, f"pod/{format_name(pod)}", message, outage=True)
-
-
 DEFINITION = AddonDefinition(
     name=addons.INGRESS,
     build=build,
     namespace=NAMESPACE,
-    images=(TRAEFIK, GATEWAY_CRDS),
+    images=(TRAEFIK, GATEWAY_CRDS, GATE),
+    first_editions={GATE: Edition.APPLICATION_UPTIME},
     idle_memory_mib={TRAEFIK: 21},
     keeps_default_gogc=True,  # it would slow user requests to save only 1 MiB
     description=(
@@ -375,6 +276,26 @@ DEFINITION = AddonDefinition(
                 "Whether an Ingress can route to an ExternalName Service. If `false`, such a route returns 404. Cannot "
                 "be enabled in a cluster with tenants."
             ),
+            "trustedProxies": (
+                "CIDRs of a CDN or HTTP load balancer whose `X-Forwarded-*` headers reach the applications. Traefik "
+                "replaces these headers from all other clients. Allow lists then check the forwarded address."
+            ),
+            "proxyProtocol": (
+                "CIDRs of a TCP load balancer that sends the client's address with the PROXY protocol, version 1 or 2. "
+                "Traefik ignores that address from all other clients."
+            ),
+            "redirects": (
+                "Permanent redirects, as a map from one hostname to another, such as `example.com: www.example.com`. "
+                "The path and the query are kept. With `acme`, the first hostname also gets a certificate."
+            ),
+            "redirectToHttps": (
+                "Whether HTTP requests for every hostname are redirected to HTTPS, except ACME challenges. This "
+                "includes the hostnames of HTTPRoutes, which then need a Gateway with an HTTPS listener."
+            ),
+            "accessLog": (
+                "Whether Traefik logs each request as a line of JSON. The log has the client's address and the path, "
+                "but no query and no headers."
+            ),
         },
         "IngressTimeouts": {
             "read": "Timeout for receiving a request, including an upload. `0` means no limit.",
@@ -394,9 +315,17 @@ DEFINITION = AddonDefinition(
             "Use a name with a URL that contains no credentials, such as `sso: http://sso.auth/`."
         ),
         "spec.addons.ingress.allowExternalNames": "Use true or false.",
+        "spec.addons.ingress.trustedProxies*": "Use a list of up to 200 CIDRs, such as [198.51.100.0/24].",
+        "spec.addons.ingress.proxyProtocol*": "Use a list of up to 200 CIDRs, such as [10.0.0.2/32].",
+        "spec.addons.ingress.redirects*": (
+            "Use up to 200 pairs of lowercase hostnames without a scheme or a path, such as "
+            "`example.com: www.example.com`."
+        ),
+        "spec.addons.ingress.redirectToHttps": "Use true or false.",
+        "spec.addons.ingress.accessLog": "Use true or false.",
     },
-    rules=(_check_settings, _check_requirements),
-    notes=(_list_address_notes,),
-    impacts=(list_host_port_outages,),
-    impact_checks=(plan_checks,),
+    rules=(ingress_checks.check_settings, ingress_checks.check_requirements),
+    notes=(ingress_checks.list_notes,),
+    impacts=(ingress_checks.list_outages,),
+    impact_checks=(ingress_checks.plan_checks,),
 )

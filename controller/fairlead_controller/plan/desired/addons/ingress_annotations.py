@@ -1,7 +1,7 @@
-"""Annotations of other ingress controllers, which Traefik ignores.
+"""The admission policies for fields that Traefik ignores: other controllers' annotations, and `appProtocol`.
 
-An Ingress that relies on them for access control would be open to everyone, so the API server rejects it. The patterns
-are valid in both Python and CEL (RE2).
+An Ingress that relies on such annotations for access control would be open to everyone, so the API server rejects it.
+The patterns are valid in both Python and CEL (RE2).
 """
 
 from __future__ import annotations
@@ -43,6 +43,13 @@ _IS_SERVED = (
     f"object.spec.?ingressClassName.orValue({_ANNOTATIONS}[?'{CLASS_ANNOTATION}'].orValue('')) "
     f"in ['', '{INGRESS_CLASS}']"
 )
+_SCHEME = "traefik.ingress.kubernetes.io/service.serversscheme"
+_IS_H2C = (
+    "size(SERVICE.?spec.?ports.orValue([])) > 0 && SERVICE.spec.ports.all(p, "
+    "p.?appProtocol.orValue('') == 'kubernetes.io/h2c' || (p.?appProtocol.orValue('') in ['grpc', 'h2c'] && "
+    # Traefik connects to these ports with TLS.
+    "p.?port.orValue(0) != 443 && !p.?name.orValue('').startsWith('https')))"
+)
 _UNPROTECTED_MESSAGE = (
     "Traefik does not enforce these annotations, so the Ingress would be open to everyone. Remove them, and use "
     "allowLists or forwardAuth of spec.addons.ingress in the cluster spec"
@@ -58,6 +65,26 @@ def build_policies() -> Iterator[Document]:
     warning = "Traefik ignores these annotations"
     yield from admission.build_forbidden_items_policy(
         "fairlead-ingress-annotations", ingresses, _IS_SERVED, _IGNORED, warning, "Warn"
+    )
+
+
+def build_protocol_policy() -> Iterator[Document]:
+    """Yield the admission policy that translates a Service's `appProtocol` for gRPC into Traefik's annotation.
+
+    The annotation applies to every port, so a Service with other protocols does not get it.
+    """
+    is_h2c, was_h2c = (_IS_H2C.replace("SERVICE", name) for name in ("object", "oldObject"))
+    needs_annotation = f"{is_h2c} && !('{_SCHEME}' in {_ANNOTATIONS})"
+    is_outdated = f"oldObject != null && {was_h2c} && !({is_h2c}) && {_ANNOTATIONS}[?'{_SCHEME}'].orValue('') == 'h2c'"
+    path = f"/metadata/annotations/{_SCHEME.replace('/', '~1')}"
+    patches = (
+        f"!({is_h2c}) ? [JSONPatch{{op: 'remove', path: '{path}'}}] : "
+        f"has(object.metadata.annotations) ? [JSONPatch{{op: 'add', path: '{path}', value: 'h2c'}}] : "
+        f"[JSONPatch{{op: 'add', path: '/metadata/annotations', value: {{'{_SCHEME}': 'h2c'}}}}]"
+    )
+    services = admission.build_match_constraints("services")
+    return admission.build_patching_policy(
+        "fairlead-ingress-app-protocol", services, f"({needs_annotation}) || ({is_outdated})", patches
     )
 
 

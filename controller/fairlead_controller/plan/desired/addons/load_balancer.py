@@ -25,7 +25,7 @@ from fairlead_controller.plan.addresses import (
     is_routable_ipv6,
 )
 from fairlead_controller.plan.component_ports import TCP, UDP, Bind, Clients, Port
-from fairlead_controller.plan.desired.addons import ingress
+from fairlead_controller.plan.desired.addons import traefik_config
 from fairlead_controller.plan.desired.addons.definition import NODE_REQUIREMENT_CHECKS, AddonDefinition
 from fairlead_controller.plan.desired.addons.workload import (
     NAME_LABEL,
@@ -83,7 +83,7 @@ _CLUSTER_RULES = (
 _NAMESPACE_RULES = (build_rule(WRITE_VERBS, "*", GROUP), build_rule(READ_VERBS, "pods configmaps secrets"))
 MAX_ADDRESS_ENTRIES = 1000
 _RESERVED_CIDRS = ("0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3")
-_INGRESS = f"{ingress.NAMESPACE}/{ingress.TRAEFIK}"
+_INGRESS = f"{traefik_config.NAMESPACE}/{traefik_config.TRAEFIK}"
 
 
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:

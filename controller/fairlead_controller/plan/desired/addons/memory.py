@@ -19,10 +19,10 @@ def reduce_memory_use(document: Document, addon: AddonDefinition, all_addons: It
     if document["kind"] not in ("Deployment", "DaemonSet"):
         return document
     name = document["metadata"]["name"]
-    [container] = document["spec"]["template"]["spec"]["containers"]
+    containers = document["spec"]["template"]["spec"]["containers"]
     pod: dict[str, object] = {}
     if not addon.keeps_default_gogc:
-        pod["containers"] = [{**container, "env": [*container.get("env", ()), _GOGC_VARIABLE]}]
+        pod["containers"] = [{**item, "env": [*item.get("env", ()), _GOGC_VARIABLE]} for item in containers]
     if document["kind"] == "Deployment":
         pod["affinity"] = _build_anti_affinity(name, all_addons)
     return deep_merge(document, {"spec": {"template": {"spec": pod}}})

@@ -19,7 +19,7 @@ from fairlead_controller.plan.addresses import (
     PRIVATE_NETWORKS,
 )
 from fairlead_controller.plan.desired import certificates
-from fairlead_controller.plan.desired.addons import ingress, tenant_ingress_keys, tenant_rules
+from fairlead_controller.plan.desired.addons import tenant_ingress_keys, tenant_rules, traefik_config
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.addons.workload import build_namespace
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
@@ -179,7 +179,7 @@ def _build_network_policy(
     cluster: ClusterContext, tenant: Tenant, cluster_networks: Sequence[Cidr], internet: Sequence[Document]
 ) -> Document:
     """Build the NetworkPolicy spec that isolates a tenant. Only a tenant with LoadBalancers accepts non-pod clients."""
-    trusted_peers = [{"podSelector": {}}, _select_namespace(ingress.NAMESPACE)]
+    trusted_peers = [{"podSelector": {}}, _select_namespace(traefik_config.NAMESPACE)]
     pod_cidrs = cluster.spec.spec.network.pod_cidrs if tenant.load_balancers else ()
     clients = (
         block for pods in pod_cidrs for block in _build_ip_block(ALL_ADDRESSES[pods.version], (pods, *LINK_NETWORKS))

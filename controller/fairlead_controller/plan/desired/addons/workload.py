@@ -25,9 +25,9 @@ EVICTION_DELAY_SECONDS = 15
 
 @dataclass(frozen=True)
 class Workload:
-    """Builds the manifests of a single-container add-on workload.
+    """Builds the manifests of an add-on workload.
 
-    `container` and `pod` override the common settings.
+    `container` and `pod` override the common settings. `sidecars` are more containers, which start first.
     """
 
     namespace: str
@@ -35,6 +35,7 @@ class Workload:
     image: str
     container: Document
     pod: Document = field(default_factory=dict)
+    sidecars: tuple[Document, ...] = ()
 
     @property
     def full_name(self) -> str:
@@ -87,21 +88,7 @@ class Workload:
         return mark_awaited(build_document("batch/v1", "Job", name, spec=spec))
 
     def _build_pod_template(self, **pod_fields: Any) -> Document:
-        container = {
-            "name": self.name,
-            "image": self.image,
-            # Anyone could own the fairlead name on Docker Hub, so only the agent may provide these images.
-            "imagePullPolicy": "Never" if self.image.startswith("fairlead/") else "IfNotPresent",
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-            "resources": {"requests": {"cpu": "20m", "memory": "32Mi"}},
-            "securityContext": {
-                "runAsUser": UNPRIVILEGED_UID,
-                "runAsGroup": UNPRIVILEGED_UID,
-                "allowPrivilegeEscalation": False,
-                "readOnlyRootFilesystem": True,
-                "capabilities": {"drop": ["ALL"]},
-            },
-        }
+        main = {"name": self.name, "image": self.image, **self.container}
         toleration = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": EVICTION_DELAY_SECONDS}
         failure_tolerations = [
             {"key": f"node.kubernetes.io/{state}", **toleration} for state in ("not-ready", "unreachable")
@@ -111,9 +98,29 @@ class Workload:
             "priorityClassName": "system-cluster-critical",
             "terminationGracePeriodSeconds": 2,
             "tolerations": [CONTROL_PLANE_TAINT, *failure_tolerations],
-            "containers": [deep_merge(container, self.container)],
+            "containers": [_add_container_defaults(container) for container in (*self.sidecars, main)],
         }
-        return {"metadata": {"labels": self.labels}, "spec": {**pod, **pod_fields, **self.pod}}
+        metadata: Document = {"labels": self.labels}
+        if self.sidecars:
+            metadata["annotations"] = {"kubectl.kubernetes.io/default-container": self.name}
+        return {"metadata": metadata, "spec": {**pod, **pod_fields, **self.pod}}
+
+
+def _add_container_defaults(container: Document) -> Document:
+    defaults = {
+        # Anyone could own the fairlead name on Docker Hub, so only the agent may provide these images.
+        "imagePullPolicy": "Never" if container["image"].startswith("fairlead/") else "IfNotPresent",
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "resources": {"requests": {"cpu": "20m", "memory": "32Mi"}},
+        "securityContext": {
+            "runAsUser": UNPRIVILEGED_UID,
+            "runAsGroup": UNPRIVILEGED_UID,
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"]},
+        },
+    }
+    return deep_merge(defaults, container)
 
 
 def mark_awaited(document: Document) -> Document:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from fairlead_controller.model.addons import get_enabled_addons
+from fairlead_controller.model.addons import get_enabled_addons, has_ingress_host_ports
 from fairlead_controller.model.cluster_state import ClusterPki, ClusterState
 from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.model.security.keys import KeyName, KeyRing, KeyStep, KeyVersion
@@ -40,6 +40,7 @@ class RotationEffects:
     addons: tuple[str, ...]
     certificates: int
     has_outage: bool
+    has_ingress_outage: bool
 
 
 def predict_effects(state: ClusterState, candidate: RollingOperation) -> RotationEffects:
@@ -61,6 +62,7 @@ def predict_effects(state: ClusterState, candidate: RollingOperation) -> Rotatio
         addons=tuple(name for name, addon in ADDONS.items() if name in addons and addon.images),
         certificates=len(certificates),
         has_outage=any(quorum.restart_causes_outage(restart.component, members) for restart in restarts),
+        has_ingress_outage=bool(addons) and has_ingress_host_ports(state.cluster.spec.spec),
     )
 
 

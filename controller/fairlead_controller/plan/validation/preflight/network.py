@@ -8,7 +8,7 @@ from ipaddress import ip_address, ip_network
 from fairlead_controller.model.cluster_spec import Cidr
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.component_ports import TCP, Bind, Port
-from fairlead_controller.plan.desired.addons import ingress
+from fairlead_controller.plan.desired.addons import traefik_config
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.node_ports import list_node_ports
 from fairlead_controller.plan.formatting import join_names
@@ -38,7 +38,7 @@ def check_ports(context: PreflightContext) -> Iterator[PreflightIssue]:
             if _is_port_conflict(port, listener, context) and (listener.protocol, listener.port) not in reported:
                 reported.add((listener.protocol, listener.port))
                 yield _build_port_in_use_error(owner, listener)
-    for number in ingress.PORTS.values() if context.ingress_host_ports else ():
+    for number in traefik_config.PORTS.values() if context.ingress_host_ports else ():
         if hidden := [listener for listener in listeners if _is_hidden_by_host_port(number, listener)]:
             yield _build_port_in_use_error("spec.addons.ingress.hostPorts", hidden[0])
 

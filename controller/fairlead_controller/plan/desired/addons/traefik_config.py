@@ -1,0 +1,139 @@
+"""Traefik's configuration. A changed command replaces the pods, and the dynamic configuration reloads in place."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fairlead_controller.model import addons
+from fairlead_controller.model.cluster_spec import Ingress
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
+from fairlead_controller.plan.k8s_objects import Document
+from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
+from fairlead_wire.protocol.task import compute_digest, to_canonical_json
+
+NAMESPACE = INGRESS_NAMESPACE
+TRAEFIK = "traefik"
+PORTS = {"web": 80, "websecure": 443}
+PING_PORT = 8080
+CONFIG_DIRECTORY, CONFIG_FILE = "/etc/middlewares", "middlewares.yaml"
+REDIRECT_MIDDLEWARE = "redirect-https"
+_RETRY_MIDDLEWARE = "retry"
+_RETRY = {"retry": {"attempts": 12, "initialInterval": "20ms"}}
+"""Traefik retries only until it has sent a part of the request.
+
+Concurrent requests share the round robin, so with two replicas, each attempt has an even chance of the failed one.
+"""
+_HTTPS_REDIRECT = {"redirectScheme": {"scheme": "https", "permanent": False}}
+"""Browsers would keep a permanent redirect after the user disables it."""
+_REDIRECT_PRIORITY = 2**62
+"""Above the routes of users, and below those of the ACME issuer."""
+_IS_NO_CHALLENGE = "!PathPrefix(`/.well-known/acme-challenge/`)"
+_COMMON_FLAGS = (
+    *(f"--entrypoints.{name}.address=:{port}" for name, port in {**PORTS, TRAEFIK: PING_PORT}.items()),
+    *(f"--entrypoints.{name}.asdefault" for name in PORTS),
+    # Keep accepting requests briefly, because nodes learn of a terminating pod with a delay.
+    *(f"--entrypoints.{name}.transport.lifecycle.requestacceptgracetimeout=2s" for name in PORTS),
+    "--entrypoints.websecure.http.tls",
+    "--ping",
+    "--global.checknewversion=false",
+    "--global.sendanonymoususage=false",
+)
+_SERVICE_STATUS_FLAGS = (
+    f"--providers.kubernetesingress.ingressendpoint.publishedservice={NAMESPACE}/{TRAEFIK}",
+    f"--providers.kubernetesgateway.statusaddress.service.namespace={NAMESPACE}",
+    f"--providers.kubernetesgateway.statusaddress.service.name={TRAEFIK}",
+)
+_NODE_STATUS_FLAGS = ("--providers.kubernetesingress.reportnodeinternalips", "--providers.kubernetesgateway")
+"""Traefik lists all nodes in the status of an Ingress. It has no such option for a Gateway."""
+_UPTIME_FLAGS = (
+    # Traefik misses the updates of a single file from a ConfigMap.
+    f"--providers.file.directory={CONFIG_DIRECTORY}",
+    # With the default of 2 s, a rolling update stops the old pod before Traefik knows the new one.
+    "--providers.providersthrottleduration=0s",
+    "--providers.kubernetesingress.allowemptyservices",
+    "--providers.kubernetesingress.strictprefixmatching",
+    *(f"--entrypoints.{name}.http.middlewares={_RETRY_MIDDLEWARE}@file" for name in PORTS),
+    # The gate binds the same ports.
+    *(f"--entrypoints.{name}.reuseport" for name in PORTS),
+)
+_ACCESS_LOG_FLAGS = (
+    "--accesslog.format=json",
+    "--accesslog.fields.queryparameters.defaultmode=drop",  # Queries often contain tokens.
+    f"--entrypoints.{TRAEFIK}.observability.accesslogs=false",
+)
+
+
+def build_command(cluster: Cluster) -> list[str]:
+    """Return the command of a revision's Traefik container."""
+    settings = cluster.spec.spec.addons.ingress or Ingress()
+    has_load_balancer = addons.LOAD_BALANCER in addons.get_enabled_addons(cluster)
+    command = [TRAEFIK, *_COMMON_FLAGS, *(_SERVICE_STATUS_FLAGS if has_load_balancer else _NODE_STATUS_FLAGS)]
+    if cluster.edition >= Edition.STRICTER_ADDONS:
+        command += _build_user_flags(settings)
+    if cluster.edition >= Edition.APPLICATION_UPTIME:
+        # A pod responds within milliseconds. An ExternalName needs a DNS query, and can be on another continent.
+        dial_timeout = "2s" if settings.allow_external_names else "500ms"
+        command += (*_UPTIME_FLAGS, f"--serverstransport.forwardingtimeouts.dialtimeout={dial_timeout}")
+    elif build_user_middlewares(settings):
+        command.append(f"--providers.file.filename={CONFIG_DIRECTORY}/{CONFIG_FILE}")
+    return command
+
+
+def _build_user_flags(settings: Ingress) -> Iterator[str]:
+    trusted_cidrs = {"forwardedheaders": settings.trusted_proxies, "proxyprotocol": settings.proxy_protocol}
+    for entry_point in PORTS:
+        for name, duration in settings.timeouts:
+            yield f"--entrypoints.{entry_point}.transport.respondingtimeouts.{name}timeout={duration}"
+        for source, cidrs in trusted_cidrs.items():
+            if cidrs:
+                yield f"--entrypoints.{entry_point}.{source}.trustedips={','.join(sorted(map(str, cidrs)))}"
+    if settings.allow_external_names:
+        yield "--providers.kubernetesingress.allowexternalnameservices"
+    if settings.access_log:
+        yield from _ACCESS_LOG_FLAGS
+
+
+def build_user_middlewares(settings: Ingress) -> Document:
+    """Return the middlewares for the user's allow lists, forward auth URLs and ACME redirect, by name."""
+    # The strategy selects the last address in X-Forwarded-For that is not a proxy. A client controls the earlier ones.
+    strategy = (
+        {"ipStrategy": {"excludedIPs": [*map(str, settings.trusted_proxies)]}} if settings.trusted_proxies else {}
+    )
+    allow_lists = {
+        f"allow-{name}": {"ipAllowList": {"sourceRange": [*map(str, cidrs)], **strategy}}
+        for name, cidrs in settings.allow_lists.items()
+    }
+    forward_auth = {f"auth-{name}": {"forwardAuth": {"address": url}} for name, url in settings.forward_auth.items()}
+    middlewares: Document = {**allow_lists, **forward_auth}
+    if settings.acme is not None and settings.acme.redirect:
+        middlewares[REDIRECT_MIDDLEWARE] = _HTTPS_REDIRECT
+    return middlewares
+
+
+def build_dynamic_config(settings: Ingress) -> tuple[Document, str]:
+    """Return the dynamic configuration, and a path on `PING_PORT` that only this configuration serves."""
+    middlewares = {**build_user_middlewares(settings), REDIRECT_MIDDLEWARE: _HTTPS_REDIRECT, _RETRY_MIDDLEWARE: _RETRY}
+    routers: Document = {}
+    for source, target in settings.redirects.items():
+        name = f"redirect-{compute_digest(source.encode())[:16]}"  # Traefik reads dots in a name as nesting.
+        redirect = {"regex": "^(https?)://[^/]+(.*)$", "replacement": f"${{1}}://{target}${{2}}", "permanent": True}
+        middlewares[name] = {"redirectRegex": redirect}
+        routers[name] = _build_redirect_router(f"Host(`{source}`)", name, _REDIRECT_PRIORITY)
+    if settings.redirect_to_https:
+        # Only a trusted proxy can set this header.
+        rule = "!HeaderRegexp(`X-Forwarded-Proto`, `^(https|wss)$`)"
+        router = _build_redirect_router(rule, REDIRECT_MIDDLEWARE, _REDIRECT_PRIORITY + 1)
+        routers[REDIRECT_MIDDLEWARE] = {**router, "entryPoints": ["web"]}
+    path = f"/loaded/{compute_digest(to_canonical_json([middlewares, routers]).encode())[:16]}"
+    routers["loaded"] = {"entryPoints": [TRAEFIK], "rule": f"Path(`{path}`)", "service": "ping@internal"}
+    return {"http": {"middlewares": middlewares, "routers": routers}}, path
+
+
+def _build_redirect_router(rule: str, middleware: str, priority: int) -> Document:
+    return {
+        "rule": f"{rule} && {_IS_NO_CHALLENGE}",
+        "priority": priority,
+        "middlewares": [middleware],
+        "service": "noop@internal",
+    }

@@ -1,0 +1,5 @@
+module fairlead.invalid/images/ingress-gate
+
+go 1.26.0
+
+require golang.org/x/sys v0.51.0

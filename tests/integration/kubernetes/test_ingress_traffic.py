@@ -1,0 +1,268 @@
+"""What visitors get from the real Traefik and its gate, with the planner's configuration and a real API server."""
+
+import asyncio
+import http.client
+import json
+import socket
+import threading
+from contextlib import ExitStack, closing, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import NamedTuple
+
+import pytest
+
+from fairlead_agent.components.config_reloads import find_reload_problem
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_testing.lab.ingress_setup import API_PORT, APPLY_TYPE, INGRESS, IngressSetup
+from fairlead_testing.lab.workloads import build_object, eventually
+from fairlead_testing.network_namespace import create_namespace
+from fairlead_testing.planner.ingresses import build_ingress
+from fairlead_testing.programs import extract_program
+
+pytestmark = [pytest.mark.root, pytest.mark.engine, pytest.mark.timeout(300)]
+
+APP_PORT = 8000
+POD, STOPPED_POD, LOST_POD = "192.0.2.10", "192.0.2.11", "203.0.113.2"
+CDN, BALANCER, STRANGER, OFFICE = "192.0.2.20", "192.0.2.21", "192.0.2.22", "198.18.0.7"
+SETTINGS = {
+    "allowLists": {"office": [f"{OFFICE}/32"]},
+    "trustedProxies": [f"{CDN}/32"],
+    "proxyProtocol": [f"{BALANCER}/32"],
+    "redirects": {"old.test": "www.test"},
+    "accessLog": True,
+}
+ROUTE_KINDS = ("ingress", "gatewayclass", "gateway", "httproute")
+PODS = "/api/v1/namespaces/fairlead-ingress/pods"
+SERVICES = "/api/v1/namespaces/default/services"
+SCHEME = "traefik.ingress.kubernetes.io/service.serversscheme"
+
+
+class Response(NamedTuple):
+    status: int
+    location: str
+    text: str
+
+
+class App(BaseHTTPRequestHandler):
+    """Returns the body and X-Forwarded-For, and records the paths. For /crash, it closes the connection instead."""
+
+    def do_GET(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.paths.append(self.path)
+        if self.path != "/crash":
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(body or self.headers["X-Forwarded-For"].encode())
+
+    do_POST = do_GET
+
+    def log_message(self, *_):
+        pass
+
+
+class Site(IngressSetup):
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.network.shell("ip link add lost type veth; ip address add 203.0.113.1/24 dev lost; ip link set lost up")
+        self.network.shell(f"ip link set veth0 up; ip neighbor add {LOST_POD} lladdr 02:00:00:00:00:01 dev lost")
+        self.app = self.stack.enter_context(self.network.call(lambda: ThreadingHTTPServer((POD, APP_PORT), App)))
+        self.app.paths = []
+        threading.Thread(target=self.app.serve_forever, daemon=True).start()
+        self.stack.callback(self.app.shutdown)
+        self.install_gateway_api()
+        self.objects = self.apply_objects(SETTINGS, ROUTE_KINDS)
+        self.create_service("app", APP_PORT, POD)
+        self.create_service("failing", APP_PORT, POD, STOPPED_POD, LOST_POD)
+        self.create_service("empty", APP_PORT)
+        self.create_service("grpc", APP_PORT + 1, POD, appProtocol="kubernetes.io/h2c")
+        for name in ("app", "failing", "grpc"):
+            self.create_ingress(build_ingress(f"default/{name}", name, host=f"{name}.test"))
+        self.create_ingress(build_ingress("default/api", "empty", host="app.test", path="/api"))
+        office = build_ingress("default/office", "app", host="office.test")
+        office["metadata"]["annotations"] = {"traefik.ingress.kubernetes.io/router.middlewares": "allow-office@file"}
+        self.create_ingress(office)
+        environment = ("KUBERNETES_SERVICE_HOST=127.0.0.1", f"KUBERNETES_SERVICE_PORT={API_PORT}")
+        program = extract_program("ingress-gate", "usr/local/bin/ingress-gate")
+        self.start("gate", "env", "-i", *environment, program, "--ingress-patience=1h", "--gateway-patience=1h")
+        self.traefik = None
+        self.restart_traefik()
+        eventually(self.accepts_connections, "the gate opens")
+
+    def create_ingress(self, ingress):
+        self.request("POST", "/apis/networking.k8s.io/v1/namespaces/default/ingresses", ingress)
+
+    def restart_traefik(self, **options):
+        if self.traefik:
+            self.traefik.kill()
+            self.traefik.wait()
+        eventually(self.is_blocked, "the gate blocks the port")
+        self.traefik = self.start_traefik(self.objects, **options)
+
+    def connect(self, source=STRANGER, port=80, timeout=30):
+        return self.network.call(lambda: socket.create_connection((INGRESS, port), timeout, (source, 0)))
+
+    def try_connecting(self, port):
+        try:
+            self.connect(port=port, timeout=0.5).close()
+        except OSError as error:
+            return error
+        return None
+
+    def accepts_connections(self, port=80):
+        return self.try_connecting(port) is None
+
+    def is_blocked(self):
+        return all(isinstance(self.try_connecting(port), TimeoutError) for port in (80, 443))
+
+    def fetch(self, host, path="/", source=STRANGER, forwarded_for="", preamble="", body=None, **headers):
+        with closing(http.client.HTTPConnection(host)) as connection:
+            connection.sock = self.connect(source)
+            connection.sock.sendall(preamble.encode())
+            headers |= {"X-Forwarded-For": forwarded_for} if forwarded_for else {}
+            connection.request("POST" if body else "GET", path, body, headers)
+            response = connection.getresponse()
+            return Response(response.status, response.getheader("Location", ""), response.read().decode())
+
+
+class AgentClient:
+    def __init__(self, site):
+        self.site = site
+
+    async def request(self, method, target, body, content_type, accept=""):
+        return self.site.send(method, target, body, content_type)
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("ingress")
+    with create_namespace() as network, ExitStack() as stack:
+        stack.callback(lambda: [print(log.read_text()[-3000:]) for log in directory.glob("[gt]*.log")])
+        yield Site(stack, network, directory)
+
+
+def test_a_request_reaches_a_running_pod_if_others_are_lost_or_stopped(site):
+    assert [site.fetch("failing.test", body=f"order {number}").text for number in range(6)] == [
+        f"order {number}" for number in range(6)
+    ]
+
+
+@pytest.mark.parametrize("body", [None, "order"])
+def test_a_request_that_a_pod_has_received_is_not_repeated(site, body):
+    site.app.paths.clear()
+    assert (site.fetch("failing.test", "/crash", body=body).status, site.app.paths) == (502, ["/crash"])
+
+
+def test_a_service_without_pods_returns_503_for_its_prefix_only(site):
+    statuses = {path: site.fetch("app.test", path).status for path in ("/api", "/api/users", "/apiary")}
+    assert statuses == {"/api": 503, "/api/users": 503, "/apiary": 200}
+
+
+def test_app_protocol_selects_http2(site):
+    with site.network.call(lambda: socket.create_server((POD, APP_PORT + 1))) as server, site.connect() as client:
+        server.settimeout(30)
+        client.sendall(b"GET / HTTP/1.1\r\nHost: grpc.test\r\n\r\n")
+        with server.accept()[0] as connection:
+            assert connection.recv(14, socket.MSG_WAITALL) == b"PRI * HTTP/2.0"
+
+
+def test_the_annotation_follows_app_protocol_and_respects_the_users_own(site):
+    def apply(*protocols, port=80, **annotations):
+        ports = [
+            {"name": f"p{index}", "port": port + index, "appProtocol": name} for index, name in enumerate(protocols)
+        ]
+        service = build_object("Service", "changing", ports=ports)
+        service["metadata"]["annotations"] = annotations
+        live = site.request("PATCH", f"{SERVICES}/changing?fieldManager=user&force=true", service, APPLY_TYPE)
+        return live["metadata"].get("annotations", {}).get(SCHEME)
+
+    assert [apply("grpc", team="a"), apply("grpc", "http"), apply("grpc", port=443)] == ["h2c", None, None]
+    assert apply("grpc", **{SCHEME: "https"}) == "https"
+
+
+def test_only_trusted_proxies_can_name_the_client(site):
+    preamble = f"PROXY TCP4 {OFFICE} {INGRESS} 40000 80\r\n"
+    assert site.fetch("app.test", source=CDN, forwarded_for=OFFICE).text == f"{OFFICE}, {CDN}"
+    assert site.fetch("app.test", source=BALANCER, preamble=preamble).text == OFFICE
+    assert site.fetch("app.test", source=BALANCER, forwarded_for=OFFICE).text == BALANCER
+    assert site.fetch("app.test", forwarded_for=OFFICE).text == STRANGER
+    assert site.fetch("app.test", preamble=preamble).text == STRANGER
+
+
+def test_an_allow_list_checks_the_address_that_the_proxy_saw(site):
+    clients = ((CDN, OFFICE), (CDN, f"{OFFICE}, {STRANGER}"), (STRANGER, OFFICE))
+    statuses = [site.fetch("office.test", source=source, forwarded_for=chain).status for source, chain in clients]
+    assert statuses == [200, 403, 403]
+
+
+def test_a_redirect_keeps_the_path_and_the_query(site):
+    assert site.fetch("old.test", "/a%20b?c=$1")[:2] == (301, "http://www.test/a%20b?c=$1")
+    assert site.fetch("old.test", "/.well-known/acme-challenge/token").status == 404
+
+
+def test_the_access_log_has_no_query_and_no_probes(site):
+    def read_paths():
+        lines = (site.directory / "traefik.log").read_text().splitlines()
+        return {json.loads(line)["RequestPath"] for line in lines if line.startswith("{") and line.endswith("}")}
+
+    site.fetch("app.test", "/logged?token=secret")
+    eventually(lambda: any(path.startswith("/logged") for path in read_paths()), "the request is logged")
+    assert {path for path in read_paths() if path.startswith(("/logged", "/ready"))} == {"/logged"}
+
+
+@contextmanager
+def run_pod_object(site):
+    """Create a Pod for the running Traefik, so that the API server can send requests to it."""
+    spec = site.objects["daemonset/fairlead-ingress/traefik"]["spec"]["template"]["spec"]
+    site.request("POST", PODS, {"metadata": {"name": "traefik"}, "spec": spec})
+    status = {"podIP": INGRESS, "podIPs": [{"ip": INGRESS}], "conditions": [{"type": "Ready", "status": "True"}]}
+    site.request("PATCH", f"{PODS}/traefik/status", {"status": status}, "application/merge-patch+json")
+    yield lambda: site.request("GET", f"{PODS}/traefik")["metadata"]["resourceVersion"]
+    site.request("DELETE", f"{PODS}/traefik")
+
+
+def test_the_agent_waits_until_changed_middlewares_are_in_effect(site):
+    def find_problem(objects):
+        config_map = objects["configmap/fairlead-ingress/traefik"]
+        return asyncio.run(find_reload_problem(KubernetesApi(AgentClient(site)), config_map))
+
+    def change(settings):
+        objects = site.apply_objects(settings)
+        versions = {read_pod_version()}
+        for _ in range(2):
+            assert find_problem(objects)
+            versions.add(read_pod_version())
+        assert len(versions) == 3, "only a change of the pod makes the kubelet refresh the volume"
+        site.write_config_volume(objects)
+        eventually(lambda: not find_problem(objects), "Traefik has reloaded")
+
+    with run_pod_object(site) as read_pod_version:
+        assert not find_problem(site.objects)
+        change(SETTINGS | {"allowLists": {"office": ["198.18.1.0/24"]}})
+        assert site.fetch("office.test", source=CDN, forwarded_for=OFFICE).status == 403
+        change(SETTINGS | {"redirectToHttps": True})
+        assert site.fetch("app.test", "/cart")[:2] == (302, "https://app.test/cart")
+        assert site.fetch("app.test", "/.well-known/acme-challenge/token").status == 200
+        assert site.fetch("app.test", source=CDN, **{"X-Forwarded-Proto": "https"}).status == 200
+        change(SETTINGS)
+        version = read_pod_version()
+        assert (find_problem(site.objects), read_pod_version()) == ("", version)
+
+
+def test_a_restarted_traefik_gets_no_connection_until_it_has_its_routes(site):
+    site.restart_traefik(api_port=API_PORT + 1)
+    eventually(lambda: site.accepts_connections(8080), "Traefik listens")
+    assert site.is_blocked()
+    site.restart_traefik()
+    assert site.fetch("app.test").status == 200
+
+
+def test_the_gate_opens_if_its_routes_were_deleted(site):
+    environment = ("KUBERNETES_SERVICE_HOST=127.0.0.1", f"KUBERNETES_SERVICE_PORT={API_PORT}")
+    program = extract_program("ingress-gate", "usr/local/bin/ingress-gate")
+    # Port 80 has neither route.
+    options = ("--ports=81", "--traefik=127.0.0.1:80", "--ingress-patience=100ms", "--gateway-patience=100ms")
+    with site.network.call(lambda: socket.create_server(("", 81), reuse_port=True)):
+        site.start("second-gate", "env", "-i", *environment, program, *options)
+        log = site.directory / "second-gate.log"
+        eventually(lambda: "/ready/gateway" in log.read_text(), "the gate has given up")
+        eventually(lambda: site.accepts_connections(81), "the port is open")
