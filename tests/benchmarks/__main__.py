@@ -36,6 +36,7 @@ from benchmarks import (
     runtimes,
     takeover,
     upgrades,
+    uptime,
     volumes,
 )
 from benchmarks.kubeadm import comparison
@@ -55,6 +56,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "five": bring_up.measure_five_nodes,
     "agents": many_agents.measure,
     "failover": failover.measure,
+    "uptime": uptime.measure,
     "dashboard": dashboard.measure,
     "history": history.measure,
     "manifests": large_manifests.measure,

@@ -64,6 +64,11 @@ class KubeadmCluster:
             for release in releases:
                 self._import_images(node, release)
 
+    def import_image(self, recipe: str) -> None:
+        [image] = self._builder.build([recipe]).values()
+        for node in self._nodes:
+            _run_with_file(node, f"{CTR} images import -", image.archive)
+
     def create(self, release: str) -> None:
         first, *others = self._nodes
         token = f"{secrets.token_hex(3)}.{secrets.token_hex(8)}"
