@@ -15,6 +15,7 @@ from fairlead_controller.model.security.settings import get_apiserver_flags
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.spec.file_rules import get_first_document
+from fairlead_controller.spec.manifest_size import find_size_problem
 from fairlead_wire.kubernetes.encryption import CONFIG_FLAG
 from fairlead_wire.protocol.component_files import get_files_directory
 
@@ -67,4 +68,7 @@ def _read_flag_file(cluster: Cluster, flag: str) -> Any:
     options = cluster.spec.spec.components.get(APISERVER, ComponentOptions())
     path = get_apiserver_flags(cluster.spec.spec)[flag]
     name = path.removeprefix(f"{get_files_directory(APISERVER)}/")
-    return yaml.safe_load(get_first_document(cluster.files[options.files[name]]))
+    text = get_first_document(cluster.files[options.files[name]])
+    if find_size_problem({name: text}):
+        raise ValueError("the file is too large with its YAML aliases expanded")
+    return yaml.safe_load(text)

@@ -187,3 +187,11 @@ def test_malformed_own_file_is_left_to_the_api_server(text):
 def test_dropped_key_is_found_in_any_valid_file(ending):
     text = "resources:\n- providers: &shared [{secretbox: {keys: [{name: first, secret: c2VjcmV0}]}}]\n"
     assert [*list_dropped_keys(build_with_file("encryption-provider-config", text + ending), build_cluster())]
+
+
+def test_nested_aliases_in_an_own_file_are_not_expanded():
+    levels = "".join(f"x{level + 1}: &x{level + 1} [{f'*x{level}, ' * 10}]\n" for level in range(6))
+    text = (
+        f"x0: &x0 name\n{levels}resources: [{{providers: [{{secretbox: {{keys: [{{name: *x6, secret: eA==}}]}}}}]}}]\n"
+    )
+    assert not [*list_dropped_keys(build_with_file("encryption-provider-config", text), build_cluster())]
