@@ -9,16 +9,13 @@ from uuid import uuid4
 
 from fairlead_testing.lab.agent_images import CRASH_AFTER_CONNECTING, build_agent_variant
 from fairlead_testing.lab.systemd_servers import read_boot_id, run_on_server
-from fairlead_testing.soak.application import SITE, build_budget
+from fairlead_testing.soak.application import REPLICAS, SITE, build_budget
 from fairlead_testing.soak.cluster import APPLY, CLUSTER, Soak
-from fairlead_testing.soak.history import Check, KnownFault, Probe, Problem, check_waves
+from fairlead_testing.soak.history import Check, Probe, Problem, check_waves
 from fairlead_testing.soak.step import Step
 
 DRAIN_LIMITS = {Probe.VOLUME: 200}
 """A pod with a local volume cannot move, so it is down while its node is drained."""
-INGRESS_RESTART_LIMITS = {Probe.SITE: 20, Probe.SERVICE: 20, Probe.VOLUME: 20}
-"""A new ingress pod returns 404 until it has its routes. Probes can miss that, so it is not a `KnownFault`."""
-INGRESS_OUTAGE = {Probe.PORT: KnownFault("A port is closed while its ingress pod is replaced.", 90)}
 
 
 @contextmanager
@@ -89,6 +86,7 @@ def upgrade_chart(soak: Soak) -> None:
     soak.publish_site()
     with soak.expect_no_restart():
         soak.user.run(APPLY)
+    assert len(set(soak.list_pods(SITE).values())) == REPLICAS[SITE], "the replicas share a node"
 
 
 def _list_upgrade_states(soak: Soak) -> list[str]:
@@ -96,7 +94,7 @@ def _list_upgrade_states(soak: Soak) -> list[str]:
 
 
 STEPS = [
-    Step("reboot", reboot_nodes, INGRESS_RESTART_LIMITS | DRAIN_LIMITS | {Probe.PORT: 240}),
+    Step("reboot", reboot_nodes, DRAIN_LIMITS | {Probe.PORT: 240}),
     Step("agent-upgrade", upgrade_agents),
     Step("chart-upgrade", upgrade_chart),
 ]

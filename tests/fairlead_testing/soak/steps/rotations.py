@@ -16,7 +16,7 @@ from fairlead_testing.soak.application import SITE, format_image
 from fairlead_testing.soak.checks import PASSWORD, assert_cluster_is_settled
 from fairlead_testing.soak.cluster import CLUSTER, LAB, WORKLOAD_KUBECONFIG, Soak
 from fairlead_testing.soak.step import Step
-from fairlead_testing.soak.steps.maintenance import INGRESS_OUTAGE, INGRESS_RESTART_LIMITS
+from fairlead_testing.soak.steps.ingress import INGRESS_RESTART_LIMITS
 from fairlead_wire.kubernetes.encryption import CONFIG_PATH, get_value_prefix, list_key_ids
 
 KUBELET_PORT = 10250
@@ -48,6 +48,7 @@ def rotate_cluster_cas(soak: Soak) -> None:
     soak.kubectl("wait secret/robot --for=jsonpath={.data.token}")
     old = _collect_access(soak)
     old_ca = read_kubeconfig_credentials(soak.user.home / WORKLOAD_KUBECONFIG)["authority"]
+    assert soak.user.json(f"fairlead certs rotate {CLUSTER} --ca all --dry-run")["ingress_outage"]
     soak.user.run(f"fairlead certs rotate {CLUSTER} --ca all --pause-before-drop --yes {CLUSTER}")
     for name, access in old.items():
         assert access.list_accepting() == access.endpoints, name
@@ -141,7 +142,7 @@ def _collect_access(soak: Soak) -> dict[str, Access]:
 
 
 STEPS = [
-    Step("rotate-cluster-cas", rotate_cluster_cas, INGRESS_RESTART_LIMITS, INGRESS_OUTAGE),
+    Step("rotate-cluster-cas", rotate_cluster_cas, INGRESS_RESTART_LIMITS),
     Step("rotate-encryption-key", rotate_encryption_key),
     Step("reissue-certificates", reissue_node_certificates),
     Step("rotate-fleet-ca", rotate_fleet_ca),

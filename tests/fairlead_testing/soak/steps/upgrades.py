@@ -7,12 +7,11 @@ import re
 from fairlead_controller.plan import catalog
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
 from fairlead_testing.soak.checks import assert_cluster_is_settled
-from fairlead_testing.soak.cluster import APPLY, CLUSTER, CURRENT_VERSION, PREVIOUS_VERSION, Soak
+from fairlead_testing.soak.cluster import APPLY, CLUSTER, CURRENT_VERSION, PLAN, PREVIOUS_VERSION, Soak
 from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.step import Step
 from fairlead_testing.soak.steps.maintenance import DRAIN_LIMITS, block_drains, watch_waves
 
-PLAN = "fairlead plan -f cluster.yaml --skip-check etcd-disk"
 BAD_FLAG = "goaway-chance"
 """The API server refuses to start with a value above 0.02, which only a rehearsal can find."""
 
