@@ -86,9 +86,11 @@ from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.garbage_collector import ImageGarbageCollector
 from fairlead_agent.images.local_backups import ImageBackups
 from fairlead_agent.images.pod_logins import PodLoginReconciler
+from fairlead_agent.images.pushed_images import PushedImageKeeper
 from fairlead_agent.images.registry_trust import RegistryTrust
 from fairlead_agent.images.seed import SeedReconciler
 from fairlead_agent.images.seed_files import SeedFiles
+from fairlead_agent.images.seed_storage import find_seed_storage
 from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_agent.images.spare_images import SpareImageKeeper
 from fairlead_agent.inspection import disks
@@ -106,6 +108,7 @@ from fairlead_agent.pod_network.repair.portmap import find_portmap
 from fairlead_agent.pod_network.repair.reconciler import PodNetworkRepair
 from fairlead_agent.pod_runtime.container_metrics import ContainerMetricsRepair
 from fairlead_agent.pod_runtime.containerd import HostContainerd
+from fairlead_agent.pod_runtime.source_sync import PullSourceSync
 from fairlead_agent.policy import DenyAllPolicy, NodePolicy, load_policy
 from fairlead_agent.runtime.docker_engine import DockerEngine
 from fairlead_agent.runtime.port import RuntimeFailure
@@ -378,6 +381,11 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
     seed_files = SeedFiles(
         config.state / "seed", store.load, lambda request: connection.issue_seed_certificate(request), clock.wall
     )
+    seed = SeedReconciler(
+        engine=user_docker, files=seed_files, fetch=fetching.fetch_if_allowed, prober=prober, allowed=sources.allowed
+    )
+    find_seed = partial(find_seed_storage, user_docker, paths)
+    containerd = HostContainerd(paths, user_docker, guard, sources.get_if_loaded)
     restic = ResticRunner(paths, user_docker, runtime, lambda: connection.open_repository_tunnel())
     volumes = VolumeCommands(
         paths, restic, PodFreezer(paths, user_docker), apiserver, policy, fetching.fetch_if_allowed
@@ -422,6 +430,8 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
                 inspector=inspector,
                 snapshots=snapshots,
                 image_fetcher=fetching,
+                sync_sources=PullSourceSync(sources.allowed, fetching.trust_fleet_registries, containerd.prepare),
+                pushed_images=PushedImageKeeper(sources, seed.wait_until_keeping, find_seed, clock.wall),
                 drains=drains,
                 lister=lister,
                 report_cordons=lambda: conditions.check_cordons(),
@@ -434,17 +444,13 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
                 releases=releases,
             ),
             {
-                IMAGES_RELAY_TARGET: ImageExporter(user_docker, paths, sources.allowed, policy.find_image_refusal),
+                IMAGES_RELAY_TARGET: ImageExporter(
+                    user_docker, paths, sources.allowed, policy.find_image_refusal, find_seed
+                ),
                 RELAY_TARGET: calls,
             },
             fetching,
-            SeedReconciler(
-                engine=user_docker,
-                files=seed_files,
-                fetch=fetching.fetch_if_allowed,
-                prober=prober,
-                allowed=sources.allowed,
-            ),
+            seed,
             usage_meter.read,
         ),
         get_hello_info=collect_hello_info,
@@ -468,7 +474,6 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
         lambda assignment: find_key_prefix(assignment.tasks),
     )
     ownership = OwnershipReconciler(paths, policy, lambda: loop.get_persistent_state())
-    containerd = HostContainerd(paths, user_docker, guard, sources.get_if_loaded)
     worker = Worker(
         runtime=runtime,
         host=host,

@@ -45,15 +45,15 @@ These ports listen only on 127.0.0.1.
 
 ## Controller and seeds
 
-The node firewall does not filter these ports. Also open 7070 to 7072 on the other control plane nodes, so that
-they can [take over](../guides/lost-server.md).
+The node firewall does not filter these ports. Also open 7070 to 7073 on the other control plane nodes, so that
+they can [take over](../guides/lost-server.md) and serve [pushed images](../guides/images.md#copies-of-pushed-images).
 
 | Port | Purpose | Required clients | Authentication |
 |---|---|---|---|
 | 7070 | Enrollment, login, detecting a takeover | Nodes, joining servers, users | Token, invitation or single sign-on |
 | 7071 | Agents, API | Nodes, users | Client certificate |
 | 7072 | Registry | Nodes, joining servers | Client certificate, except to pull the agent's image by digest |
-| 7073 | Seed (optional image cache) | Nodes in the zone | Client certificate |
+| 7073 | Seed (image cache, copies of pushed images) | Nodes | Client certificate |
 | `--web-port` (optional) | Dashboard, metrics | Browsers, Prometheus | Session or token |
 | `--health-port` (optional) | Plain HTTP health checks | Load balancers, Prometheus | None |
 

@@ -334,6 +334,29 @@ def test_image_on_the_node_is_pulled_without_a_request(node, start_registry):
     assert fleet.paths == []
 
 
+@pytest.mark.parametrize("is_public", [False, True])
+def test_tag_is_reported_as_missing_after_a_push_of_another_image(node, start_registry, is_public):
+    """With `IfNotPresent`, the kubelet pulls only a missing image."""
+    upstream, fleet = start_registry(), start_registry()
+    name = f"docker.io/library/replaced:{is_public}"
+    node.set_sources(ImageSources(accesses={"docker.io": ExternalRegistry((upstream.address,))}))
+    assert_pulls_from(node, name, upstream)
+    node.set_sources(ImageSources((fleet.address,), {name: FleetImage(fleet.digest, fleet.image_id, is_public)}))
+    assert (node.call("ImageStatus", name) != b"") == is_public
+    assert upstream.image_id.encode() in node.call("ImageStatus", upstream.image_id)
+    assert_pulls_from(node, name, fleet)
+
+
+@pytest.mark.parametrize("is_public", [False, True])
+def test_only_a_pushed_image_comes_from_a_holder_while_the_controller_is_down(node, start_registry, is_public):
+    holder, upstream = start_registry(), start_registry()
+    name = f"docker.io/library/held:{is_public}"
+    accesses = {"docker.io": ExternalRegistry((upstream.address,))}
+    images = {name: FleetImage(holder.digest, holder.image_id, is_public)}
+    node.set_sources(ImageSources((UNREACHABLE,), images, accesses, holders=(holder.address,)))
+    assert_pulls_from(node, name, upstream if is_public else holder)
+
+
 def test_incomplete_image_on_the_node_does_not_satisfy_a_pull(node):
     name = "docker.io/library/incomplete:1"
     image_id = node.add_to_docker(name, b"incomplete", has_layer=False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import http.client
 import http.server
 import json
@@ -13,16 +14,23 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
+from fairlead.agent.v1 import images_pb2
+from fairlead_agent.components.http_pools import Endpoint
+from fairlead_agent.images.pushed_images import PushedImageKeeper
+from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_controller.pki.fleet_ca import issue_seed_certificate
 from fairlead_testing.certificates import FleetCa
+from fairlead_testing.images.fake_seed import RoomyStorage
 from fairlead_testing.images.registry_binary import extract_registry_binary, open_tls_context, send_https_request
 from fairlead_testing.images.small_registry import SmallRegistry
 from fairlead_testing.ports import reserve_port
+from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.images.registry_config import (
     UPSTREAM_CA_ENV,
     UPSTREAM_CERTIFICATE_ENV,
@@ -56,7 +64,7 @@ class CountingUpstream(SmallRegistry):
 class SeedProgram:
     """A seed registry with the files that an agent writes, and its upstream registry."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, keeps_images: bool = False) -> None:
         self.directory, self.ca = directory, FleetCa(time.time())
         server_identity, self.node = self._issue_seed_credentials("id-seed"), self.ca.node("id-seed")
         self.address = f"127.0.0.1:{reserve_port()}"
@@ -76,7 +84,17 @@ class SeedProgram:
             self._write(name, content)
         self.write_client_certificate(self.node)
         files = RegistryFiles(*(str(directory / name) for name in ("store", "server.crt", "server.key", "ca.crt")))
-        self._write("config.json", build_pull_through_config(files, self.address, self.upstream.address))
+        self._write("config.json", build_pull_through_config(files, self.address, self.upstream.address, keeps_images))
+
+    def keep(self, *images: images_pb2.FleetImage, now: float = 0.0) -> images_pb2.KeptImages:
+        """Execute a complete `KeepImages` as the agent does."""
+        ca, certificate = (str(self.directory / name) for name in ("ca.crt", "client.crt"))
+        endpoint = Endpoint("127.0.0.1", int(self.address.rpartition(":")[2]), ca=ca, certificate=certificate)
+        storage = RoomyStorage(StorageLayout(self.directory / "store"))
+        keeper = PushedImageKeeper(
+            ImageSourcesCache(), AsyncMock(return_value=endpoint), AsyncMock(return_value=storage), lambda: now
+        )
+        return asyncio.run(keeper.keep(images_pb2.KeepImages(images=images, is_complete=True)))
 
     def write_client_certificate(self, identity: Credentials) -> None:
         self._write("client.key", identity.key)
@@ -189,6 +207,23 @@ def test_seed_starts_while_upstream_is_down(seed: SeedProgram) -> None:
     seed.upstream.close()
     with seed.run() as context:
         assert seed.fetch_blob(digest, context) == LAYER
+
+
+def test_holder_serves_a_kept_image_without_upstream_and_never_expires_it(tmp_path: Path) -> None:
+    seed = SeedProgram(tmp_path, keeps_images=True)
+    upstream = seed.upstream
+    image = images_pb2.FleetImage(reference="a.test/team/shop:1", digest=upstream.digest)
+    with closing(upstream), seed.run():
+        assert seed.keep(image) == images_pb2.KeptImages(digests=[image.digest])
+        seed.keep(now=time.time() + 86_400)
+        assert not [path for path in (tmp_path / "store").rglob("*") if path.is_file()]
+        for _ in range(2):
+            assert seed.keep(image, now=time.time() + 86_400) == images_pb2.KeptImages(digests=[image.digest])
+        assert upstream.download_counts[get_layer_digest(seed)] == 2
+    with seed.run() as context:
+        for path in (f"manifests/{image.digest}", *(f"blobs/{digest}" for digest in upstream.blobs)):
+            assert send_https_request(seed.address, context, "GET", f"/v2/a.test/team/shop/{path}")[0] == 200
+    assert not (tmp_path / "store/scheduler-state.json").exists()
 
 
 def test_a_corrupted_layer_is_not_kept(seed: SeedProgram) -> None:

@@ -128,7 +128,7 @@ def test_public_image_names_resolve_to_a_private_mirror_and_to_the_fleet_despite
         run("registry", "set", host, *login, "--ca-file", tmp_path / "ca.crt")
         run("registry", "set", "quay.io", "--mirror", f"{host}/quay")
         run("images", "push", local_image, "--as", "quay.io/example/pushed:1")
-        eventually(lambda: "example/pushed" in read_sources(), "the node knows the pushed image", 30)
+        assert "example/pushed" in read_sources()
         kube.apply_objects(
             build_small_pod("mirrored", "quay.io/example/app:1"), build_small_pod("pushed", "quay.io/example/pushed:1")
         )

@@ -1,8 +1,9 @@
 """Sends the blobs of the node's images to a controller whose registry has lost them.
 
 The fleet's layers are uncompressed, so `docker save` reproduces them exactly with either of Docker's image stores. The
-containerd that runs pods has each blob in a file. The controller verifies every blob, so the agent hashes nothing.
-If Docker omits an image's blobs, the image stays lost until another node or a user provides it.
+seed has each blob in a file. So does the containerd that runs pods, except for layers that it had already unpacked.
+The controller verifies every blob, so the agent hashes nothing. If a node lacks some of an image's blobs, the image
+stays lost until another node or a user provides them.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
@@ -18,6 +19,7 @@ from typing import Any, Protocol
 from fairlead.agent.v1.images_pb2 import FleetImage, ImageExportFrame, ImageExportRequest
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.images.seed_storage import SeedStorage
 from fairlead_agent.images.tar_stream import CHUNK_BYTES, IDLE_TIMEOUT_SECONDS, TarStream
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
@@ -39,6 +41,10 @@ class Frames(Protocol):
     async def write(self, frame: bytes) -> None: ...
 
 
+async def _find_no_seed() -> None:
+    return None
+
+
 @dataclass(frozen=True)
 class ImageExporter:
     """Serves one export per relay. Implements `relay_frames.FrameHandler`.
@@ -51,6 +57,7 @@ class ImageExporter:
     paths: HostPaths
     is_allowed: bool
     refusal: Callable[[str], str]
+    find_seed: Callable[[], Awaitable[SeedStorage | None]] = _find_no_seed
 
     async def __call__(self, relay: Frames) -> None:
         request = bytearray()
@@ -66,16 +73,17 @@ class ImageExporter:
 
     async def _export(self, relay: Frames, request: ImageExportRequest) -> None:
         listing = await self.docker.send(EngineRequest("GET", "/images/json"))
+        seed = await self.find_seed()
         names: set[str] = set()
         for image in request.images:
             name = self._find_docker_name(image, listing)
             if name:
                 names.add(name)
-            if name or self._find_containerd_blob(image.image_id):
+            if name or self._find_file(image.image_id, seed):
                 await _send(relay, found=image.digest)
         remaining = {}
         for blob in request.blobs:
-            if path := self._find_containerd_blob(blob.digest):
+            if path := self._find_file(blob.digest, seed):
                 await _send_file(relay, path.stat().st_size, _read_chunks(path))
             else:
                 remaining[blob.digest] = blob.size
@@ -97,11 +105,14 @@ class ImageExporter:
                     return str(name)
         return ""
 
-    def _find_containerd_blob(self, digest: str) -> Path | None:
-        if match := _DIGEST.fullmatch(digest):
-            path = self.paths.resolve(f"{CONTAINERD_BLOBS}/{match[1]}")
-            return path if path.is_file() else None
-        return None
+    def _find_file(self, digest: str, seed: SeedStorage | None) -> Path | None:
+        """Return a blob's file in the seed or in containerd, or None."""
+        match = _DIGEST.fullmatch(digest)
+        if match is None:
+            return None
+        paths = [seed.layout.get_blob_path(digest)] if seed else []
+        paths.append(self.paths.resolve(f"{CONTAINERD_BLOBS}/{match[1]}"))
+        return next(filter(Path.is_file, paths), None)
 
     async def _export_from_docker(self, relay: Frames, names: Sequence[str], blobs: Mapping[str, int]) -> None:
         request = EngineRequest("GET", "/images/get", {"names": names}, seconds=IDLE_TIMEOUT_SECONDS)

@@ -120,9 +120,14 @@ class ImageFetcher:
             try:
                 await self._trust.sync_external(self._sources.current)
             finally:
-                await self._trust.install(self._sources.current.registries)
+                await self.trust_fleet_registries()
             await asyncio.sleep(self._cleanup_delay_seconds if self._sources.allowed else 0.0)
-            await self._trust.remove_others(self._sources.current.registries)
+            await self._trust.remove_others(self._sources.current.pod_registries)
+
+    async def trust_fleet_registries(self) -> None:
+        """Install the certificates for the fleet's registries, which containerd uses too. Raises HostFailure."""
+        if self._trust is not None:
+            await self._trust.install(self._sources.current.pod_registries)
 
     async def remove_registry_settings(self) -> None:
         """Forget the image sources, and remove the certificates and proxy installed for them. Raises HostFailure."""

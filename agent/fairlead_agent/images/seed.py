@@ -1,7 +1,7 @@
 """Runs the seed, a registry cache for the node's zone, while the controller requests it.
 
-The seed belongs to no cluster or assignment, because images are needed before a cluster exists. It is only a cache, and
-nodes fall back to the controller's registry without it.
+The seed belongs to no cluster or assignment, because images are needed before a cluster exists. Nodes fall back to the
+controller's registry without it. On a holder of the controller's backup, the seed also keeps the pushed images.
 
 Each request from the controller cancels the task of the previous one, and a lock keeps the two from overlapping. The
 task either keeps the seed running, or waits and then removes it. Both the start and the removal are delayed, because
@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from fairlead.agent.v1 import images_pb2
+from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.effects import HostFailure, Prober
 from fairlead_agent.images import seed_container
 from fairlead_agent.images.seed_container import CA_FILE, CLIENT_CERTIFICATE_FILE, NAME, VOLUME
@@ -24,6 +25,7 @@ from fairlead_agent.images.seed_files import SeedFiles, format_seed_address
 from fairlead_agent.runtime.container_spec import HASH_LABEL
 from fairlead_agent.runtime.port import EngineUnavailable, RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest
+from fairlead_agent.timeouts import timeout_unless_overloaded
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.task import Probe, ProbeKind
 
@@ -35,6 +37,7 @@ RECONCILE_INTERVAL_SECONDS = 30.0
 ENGINE_RETRY_SECONDS = 2.0
 READY_TIMEOUT_SECONDS = 20.0
 PROBE_INTERVAL_SECONDS = 0.2
+START_TIMEOUT_SECONDS = 90.0
 _CONTAINER_PATH = f"/containers/{NAME}"
 _VOLUME_PATH = f"/volumes/{VOLUME}"
 _log = logging.getLogger(__name__)
@@ -74,18 +77,41 @@ class SeedReconciler:
         self._start_delay = start_seconds
         self._linger_seconds = linger_seconds
         self._lock = asyncio.Lock()
+        self._request = images_pb2.Seeding()
+        self._report: images_pb2.SeedReport | None = None
 
     async def reconcile(self, request: images_pb2.Seeding, send_report: SendReport) -> None:
         """Keep the seed running, or remove it after a delay if the request no longer wants it.
 
         The caller cancels this when a new request arrives or the session ends. A running seed then keeps running.
         """
+        if request != self._request:
+            self._request = request
+            self._report = None
         async with self._lock:
             if request.wanted:
                 await self._keep_running(request, send_report)
             else:
                 await asyncio.sleep(self._linger_seconds)
                 await self._remove_seed()
+
+    async def wait_until_keeping(self) -> Endpoint:
+        """Wait until the seed runs as a store for pushed images, and return its endpoint. Raises HostFailure."""
+        try:
+            async with timeout_unless_overloaded(START_TIMEOUT_SECONDS):
+                while self._request.keeps_images and self._report is None:  # noqa: ASYNC110
+                    await asyncio.sleep(PROBE_INTERVAL_SECONDS)
+        except TimeoutError:
+            raise HostFailure("the seed (image cache) is still starting") from None
+        if not self._request.keeps_images or self._report is None:
+            raise HostFailure(
+                "the node runs no seed (image cache), because it has a controller's address, or because the fleet's "
+                "registry is not running or is missing the image fairlead/registry"
+            )
+        if not self._report.at:
+            raise HostFailure(f"the seed (image cache) is not running: {self._report.reason}")
+        ca, certificate = map(self._files.get_path, (CA_FILE, CLIENT_CERTIFICATE_FILE))
+        return Endpoint(self._request.address, self._request.port, ca=ca, certificate=certificate)
 
     async def _keep_running(self, request: images_pb2.Seeding, send_report: SendReport) -> None:
         """Reconcile the seed container forever, and report each change of its address or failure reason."""
@@ -99,6 +125,7 @@ class SeedReconciler:
                 continue
             except (HostFailure, RuntimeFailure, FairleadError, OSError) as failure:
                 report = images_pb2.SeedReport(reason=str(failure))
+            self._report = report
             if report != last_report:
                 _log.info("status of the seed (a zone's image cache) on this node: %s", report.at or report.reason)
                 await send_report(report)

@@ -59,7 +59,9 @@ class SeedFiles:
             raise HostFailure("the agent is not enrolled yet, so it has no client certificate for the fleet registry")
         chain, key = await self._ensure_certificate(request, identity)
         server_files = {SERVER_CERTIFICATE_FILE: chain, SERVER_KEY_FILE: key, CA_FILE: identity.authority.encode()}
-        server_files[CONFIG_FILE] = build_pull_through_config(FILES, format_seed_address(request), request.source)
+        server_files[CONFIG_FILE] = build_pull_through_config(
+            FILES, format_seed_address(request), request.source, request.keeps_images
+        )
         client_files = {CLIENT_KEY_FILE: identity.key.encode(), CLIENT_CERTIFICATE_FILE: identity.chain.encode()}
         await asyncio.to_thread(self._write_changed_files, server_files | client_files)
         return compute_digest(b"\0".join(content for _, content in sorted(server_files.items())))

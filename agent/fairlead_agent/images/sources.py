@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Protocol
 
@@ -69,6 +69,7 @@ class ImageSources:
     reference. `accesses` has the settings of external registries by host. `proxy` is the HTTP proxy for those.
     `spares` are the images to keep for a takeover, or None if unknown. The fleet will soon serve those in `recovering`.
     `unavailable_images` are the fleet's other images. Their digests are empty if they are for another platform.
+    `holders` are the seeds that keep the pushed images. `own_seed` is the one on this node, if any.
     """
 
     registries: tuple[str, ...] = ()
@@ -78,6 +79,16 @@ class ImageSources:
     spares: tuple[str, ...] | None = None
     recovering: frozenset[str] = frozenset()
     unavailable_images: Mapping[str, FleetImage] = field(default_factory=dict)
+    holders: tuple[str, ...] = ()
+    own_seed: str = ""
+
+    @property
+    def pod_registries(self) -> tuple[str, ...]:
+        """The fleet's registries for pods, in the order in which to try them.
+
+        The node's own seed is first, because a controller without power takes half a minute to time out.
+        """
+        return tuple(dict.fromkeys(filter(None, (self.own_seed, *self.registries, *self.holders))))
 
     def find_fleet_image(self, reference: str) -> FleetImage | None:
         """Return the fleet's image for a reference, or None if the fleet does not have it."""
@@ -144,7 +155,10 @@ class ImageSourcesCache:
 
     def update_sources(self, message: images_pb2.ImageSources) -> None:
         """Replace the stored sources, unless the node policy forbids the fleet's registries."""
+        previous = self._announced
         self._announced = parse_image_sources(message)
+        if self._announced.spares is None:  # a restarted controller has not chosen the holders yet
+            self._announced = replace(self._announced, holders=previous.holders, own_seed=previous.own_seed)
         if self.allowed:
             self.current = self._announced
             self._is_loaded = True
@@ -172,6 +186,7 @@ class ImageSourcesCache:
 
 def parse_image_sources(message: images_pb2.ImageSources) -> ImageSources:
     """Convert the controller's message, dropping invalid entries so that they never become a path or an image name."""
+    holders = tuple(filter(_REGISTRY_PATTERN.fullmatch, message.spares.holders))
     invalid_names = [name for name in message.registries if not _REGISTRY_PATTERN.fullmatch(name)]
     invalid_names += [image.reference for image in message.images if not _is_valid_image(image)]
     if invalid_names:
@@ -191,6 +206,8 @@ def parse_image_sources(message: images_pb2.ImageSources) -> ImageSources:
         tuple(message.spares.references) if message.HasField("spares") else None,
         frozenset(message.recovering),
         {normalize_reference(image.reference): _parse_image(image) for image in message.unavailable_images},
+        holders,
+        message.spares.own_seed if message.spares.own_seed in holders else "",
     )
 
 

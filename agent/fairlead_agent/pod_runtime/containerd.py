@@ -8,6 +8,7 @@ import logging
 import os
 import re
 import signal
+import threading
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -61,6 +62,7 @@ class HostContainerd:
     get_sources: Callable[[], ImageSources | None]
     mounts: HostMounts = field(default_factory=HostMounts)
     proc: Path = PROC
+    _write_lock: threading.Lock = field(default_factory=threading.Lock, init=False)
 
     async def prepare(self, task: TaskSpec) -> None:
         """Write the settings that containerd reads at startup."""
@@ -107,9 +109,11 @@ class HostContainerd:
                     cgroup.rmdir()
 
     def _write_settings(self, info: dict[str, object]) -> None:
-        if not self.paths.resolve(CONTAINERD_HOME).is_dir():
-            return  # the component is not launched yet, or was just removed
-        docker = self._read_docker(info)
+        if self.paths.resolve(CONTAINERD_HOME).is_dir():  # otherwise the component is not launched yet, or was removed
+            with self._write_lock:  # a slower thread would overwrite newer sources
+                self._write_files(self._read_docker(info))
+
+    def _write_files(self, docker: DockerSettings) -> None:
         sources = self._find_pull_sources(docker)
         texts = {
             CONTAINERD_SOURCES_MARKER: "# The agent keeps pull-sources.json up to date.\n",  # must be written first

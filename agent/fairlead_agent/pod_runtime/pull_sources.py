@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
-from fairlead_agent.images.sources import ImageSources
+from fairlead_agent.images.sources import FleetImage, ImageSources
 from fairlead_agent.pod_runtime.settings import DockerSettings
 from fairlead_wire.images.references import DOCKER_HUB
 
@@ -58,7 +58,15 @@ def build_pull_sources(sources: ImageSources, docker: DockerSettings) -> PullSou
         if prefixes[registry] and not docker.is_configured_by_user(registry)
     }
     images = {**sources.unavailable_images, **sources.images}
-    return PullSources(sources.registries, {name: asdict(image) for name, image in images.items()}, mirrors)
+    entries = {name: _build_entry(image, sources) for name, image in images.items()}
+    return PullSources(sources.pod_registries, entries, mirrors)
+
+
+def _build_entry(image: FleetImage, sources: ImageSources) -> dict[str, object]:
+    """Describe an image. A holder has no public images, and would wait for a lost controller before it fails."""
+    if image.is_public and sources.holders:
+        return asdict(image) | {"registries": sources.registries}
+    return asdict(image)
 
 
 def _build_mirror(prefix: str, sources: ImageSources) -> dict[str, object]:

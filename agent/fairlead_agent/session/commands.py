@@ -26,6 +26,7 @@ from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler
 from fairlead_agent.host.copy_store import CopyStore
 from fairlead_agent.http_client import HttpClient
 from fairlead_agent.images.fetching import ImageFetcher
+from fairlead_agent.images.pushed_images import PushedImageKeeper
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
@@ -33,6 +34,7 @@ from fairlead_agent.upgrade.handler import UpgradeHandler
 from fairlead_agent.verification.verifier import PreviewRequest, SnapshotVerifier
 from fairlead_agent.volumes.commands import VolumeCommands
 from fairlead_wire.protocol.actions import Reconciliation
+from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.assignment_messages import encode_assignment
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.snapshots import Snapshot
@@ -62,6 +64,8 @@ class CommandHandlers:
         inspector: InspectionResponder | None = None,
         snapshots: EtcdSnapshots | None = None,
         image_fetcher: ImageFetcher | None = None,
+        sync_sources: Callable[[Assignment], Awaitable[None]] | None = None,
+        pushed_images: PushedImageKeeper | None = None,
         drains: NodeDrainer | None = None,
         lister: ObjectLister | None = None,
         report_cordons: Callable[[], Awaitable[None]] | None = None,
@@ -82,6 +86,10 @@ class CommandHandlers:
             self._handlers |= _build_snapshot_handlers(snapshots)
         if image_fetcher is not None:
             self._handlers |= _build_image_handlers(image_fetcher)
+        if sync_sources is not None:
+            self._handlers["sync_image_sources"] = partial(_sync_image_sources, sync_sources)
+        if pushed_images is not None:
+            self._handlers["keep_images"] = partial(_keep_images, pushed_images)
         if upgrades is not None:
             self._handlers |= _build_upgrade_handlers(upgrades)
         if volumes is not None:
@@ -107,7 +115,7 @@ class CommandHandlers:
         # The controller repeats these commands, which would hide the log lines that explain a rollback.
         level = (
             logging.DEBUG
-            if kind in ("upgrade_agent", "list_objects", "delete_returned_nodes", "copy")
+            if kind in ("upgrade_agent", "list_objects", "delete_returned_nodes", "copy", "keep_images")
             else logging.INFO
         )
         _log.log(level, "received command %s from the controller", kind or "(unknown)")
@@ -136,6 +144,15 @@ def is_read_only(instruction: session_pb2.Instruction) -> bool:
 async def _show_assignment(command: ControllerCommand) -> Result:
     """Return the journaled assignment as a command result."""
     return Result(assignment=encode_assignment(command.persistent.assignment))
+
+
+async def _sync_image_sources(sync: Callable[[Assignment], Awaitable[None]], command: ControllerCommand) -> Result:
+    await sync(command.persistent.assignment)
+    return Result()
+
+
+async def _keep_images(keeper: PushedImageKeeper, command: ControllerCommand) -> Result:
+    return Result(kept_images=await keeper.keep(command.instruction.keep_images))
 
 
 async def _run_volume_command(volumes: VolumeCommands, command: ControllerCommand) -> Result:

@@ -22,7 +22,7 @@ from fairlead_cli.bringup.steps import MAX_PARALLEL_STEPS, cancel_on_exit
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.addresses import has_private_and_public, is_private
-from fairlead_cli.install.checks import CONTROLLER_PORTS, FLEET_PORT, Failure
+from fairlead_cli.install.checks import CONTROLLER_PORTS, FLEET_PORT, SEED_PORT, Failure
 from fairlead_cli.install.facts import Server, ServerFacts
 from fairlead_cli.install.firewalls import Firewalld, Ufw, group_ports, has_port, is_from_pods, is_within
 from fairlead_cli.install.hosts import Host
@@ -66,7 +66,7 @@ class _Machine:
 
     `required` maps each inbound packet to the host to which it is sent. `reached` has the results of those that were
     tested. `user_ports` are optional, because the workstation can also use an SSH tunnel. So are
-    `takeover_packets`, which the machine needs only after it has taken over the controller. `guarded` are the
+    `takeover_packets`, which the machine needs only after the loss of the controller's server. `guarded` are the
     packets that the node firewall may drop until their source has joined. `subnet` and `user_firewall` are for the
     address of SSH.
     """
@@ -260,12 +260,12 @@ def _add_controller_traffic(controller: _Machine, listed: Sequence[_Machine], to
 
 
 def _add_takeover_traffic(controller: _Machine, machines: Sequence[_Machine], topology: Topology) -> None:
-    """Record the controller's traffic for the machines that will probably store its backup."""
+    """Record the traffic to the controller and the seed on the machines that will probably store its backup."""
     others = [machine for machine in machines if machine is not controller]
     others.sort(key=lambda machine: API_SERVER_PORT not in machine.user_ports)
     for holder in others[:HOLDER_COUNT]:
         sources = [item.address for item in machines if item is not holder]
-        holder.takeover_packets += _list_controller_packets(sources, topology.controller_ports)
+        holder.takeover_packets += _list_controller_packets(sources, {*topology.controller_ports, SEED_PORT})
         holder.user_ports += topology.user_ports
 
 

@@ -186,6 +186,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "FindMissingBlobs": AccessRule(ADMINS),
         "UploadBlob": AccessRule(ADMINS),
         "PutFleetImage": AccessRule(ADMINS, event="image-added"),
+        "VerifyFleetImage": AccessRule(ADMINS),
         "DeleteFleetImage": AccessRule(ADMINS, event="image-removed"),
         "PruneFleetImages": AccessRule(ADMINS, event="image-removed"),
         "FindMissingImages": AccessRule(OPERATORS, SPEC),

@@ -18,6 +18,7 @@ from fairlead_controller.concurrency.background import create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.concurrency.loop_lag import LoopLagMonitor
 from fairlead_controller.image_recovery.holder_images import HolderImages
+from fairlead_controller.image_recovery.pushed_copies import PushedImageCopies
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
@@ -120,6 +121,11 @@ class ApiDependencies:
     def holder_images(self) -> HolderImages:
         """The background worker that keeps the images for a takeover on other nodes."""
         return HolderImages(self.store, self.clock, self.sessions, self.instructions, self.images)
+
+    @cached_property
+    def pushed_copies(self) -> PushedImageCopies:
+        """The background worker that keeps copies of the pushed images on other nodes."""
+        return PushedImageCopies(self.clock, self.instructions, self.images, lambda: self.holder_images.holders)
 
     @cached_property
     def authorizer(self) -> Authorizer:

@@ -4,6 +4,9 @@ A seed is *chosen*, then *serving* once its agent reports an address, or *failed
 that fails or becomes unreachable is replaced by the next candidate. This state is in memory, so a restarted controller
 chooses again as the agents reconnect.
 
+If the fleet has pushed images, the holders of the controller's backup also run a seed, which keeps those images. Pods
+in every zone can pull from a holder.
+
 Many agents connect at once, so a request to choose again only sets a flag, and at most one task does the work. The task
 clears the flag before it reads the nodes, so a request during the read causes another choice.
 """
@@ -24,7 +27,7 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.seed import NO_SEED, Seed
-from fairlead_controller.plan.catalog import REGISTRY_IMAGE
+from fairlead_controller.plan.catalog import REGISTRY_IMAGE, is_pushed_image
 from fairlead_controller.plan.placement.seeds import choose_seeds, get_zone, rank_by_enrollment
 from fairlead_controller.store.port import Store
 from fairlead_controller.wiring.ports import Clock, FleetImages
@@ -32,6 +35,7 @@ from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.protocol.codec import to_message
 
 SEED_PORT = 7073
+_NO_SEEDING = images_pb2.Seeding()
 _log = structlog.get_logger(__name__)
 
 
@@ -74,6 +78,7 @@ class SeedRegistry:
         self._failures: dict[str, str] = {}
         self._seeds: Mapping[str, Seed] = {}
         self._seed_nodes: Mapping[str, Node] = {}
+        self._holder_seeds: Mapping[str, str] = {}
         self._sources_batcher = Batcher("read image sources", self._read_image_sources, self._background)
         self._is_stale = self._is_refreshing = False
         self._spare_images: Mapping[str, tuple[str, ...]] | None = None
@@ -97,7 +102,7 @@ class SeedRegistry:
     def on_node_lost(self, node_id: str) -> None:
         """Discard an unreachable node's image mirror address, and choose the mirrors again if the node was one."""
         self._endpoints.pop(node_id, None)
-        if node_id in self._seed_nodes:
+        if node_id in self._seed_nodes or node_id in self._holder_seeds:
             self.schedule_refresh()
 
     def handle_report(self, node_id: str, report: images_pb2.SeedReport) -> None:
@@ -117,7 +122,7 @@ class SeedRegistry:
 
     def schedule_refresh(self) -> None:
         """Choose each zone's image mirror node again, in the background. Repeated calls are coalesced."""
-        if not self._seeds and REGISTRY_IMAGE not in self._images.all():
+        if not self._seeds and not self._holder_seeds and REGISTRY_IMAGE not in self._images.expected.tags:
             return
         self._is_stale = True
         if not self._is_refreshing:
@@ -135,10 +140,12 @@ class SeedRegistry:
         self._notify(
             [node_id for node_id in connected if previous is None or previous.get(node_id) != spares.get(node_id)]
         )
+        if previous is None or previous.keys() != spares.keys():
+            self.schedule_refresh()
 
     def is_seed(self, node: Node) -> bool:
-        """Return whether the node is chosen to mirror the fleet's images for its zone."""
-        return self._seeds.get(get_zone(node), NO_SEED).node_id == node.id
+        """Return whether the node is chosen to mirror the fleet's images for its zone, or to keep the pushed ones."""
+        return self._seeds.get(get_zone(node), NO_SEED).node_id == node.id or self._keeps_images(node)
 
     def all(self) -> Mapping[str, Seed]:
         """Return the seeds, which are the nodes that mirror the fleet's images, by zone."""
@@ -151,6 +158,18 @@ class SeedRegistry:
     def _is_eligible(self, node_id: str) -> bool:
         """Return whether the node can be its zone's image mirror: it is reachable and has not failed in that role."""
         return self._is_reachable(node_id) and node_id not in self._failures
+
+    def _keeps_images(self, node: Node) -> bool:
+        """Return whether the node is a holder that must run a seed for the pushed images."""
+        if node.id not in (self._spare_images or ()) or node.address in self._list_controller_hosts():
+            return False
+        expected = self._images.expected
+        return node.platform in expected.get_platform_images(REGISTRY_IMAGE) and _has_pushed_image(expected.tags)
+
+    def _list_controller_hosts(self) -> set[str]:
+        """Return the addresses that never get a seed. With a certificate for one, a node could pose as the registry."""
+        hosts = {self._images.registry.rpartition(":")[0]}
+        return hosts.union(self.registry_addresses.list_controller_hosts() if self.registry_addresses else ())
 
     async def _read_image_sources(self, nodes: Sequence[Node]) -> Sequence[images_pb2.ImageSources]:
         """Build the message for each node that tells its agent where to pull images from.
@@ -166,14 +185,20 @@ class SeedRegistry:
             seed = self._seeds.get(get_zone(node), NO_SEED)
             addresses = self._list_registries(node)
             spares = None if self._spare_images is None else self._spare_images.get(node.id, ())
-            key = seed, seed.node_id == node.id, self._is_reachable(node.id), node.platform, addresses, spares
+            seeding_id = node.id if self.is_seed(node) or node.id in self._holder_seeds else ""
+            key = seed, seeding_id, self._is_reachable(node.id), node.platform, addresses, spares
             if key not in messages:
-                seeding = self._build_seeding(node, seed)
+                seeding = self._build_seeding(node)
                 messages[key] = build_image_sources(
                     self._images, node.platform, registries, seed.at, seeding, addresses
                 )
                 if spares is not None:
-                    messages[key].spares.CopyFrom(images_pb2.SpareImages(references=spares))
+                    holders = self._holder_seeds
+                    messages[key].spares.CopyFrom(
+                        images_pb2.SpareImages(
+                            references=spares, holders=sorted(holders.values()), own_seed=holders.get(node.id, "")
+                        )
+                    )
                 if proxy is not None:
                     messages[key].proxy.CopyFrom(to_message(proxy, images_pb2.HttpProxy))
             return messages[key]
@@ -186,18 +211,22 @@ class SeedRegistry:
             return (self._images.registry,)
         return self.registry_addresses.list_registries(node.id, self._images.registry)
 
-    def _build_seeding(self, node: Node, seed: Seed) -> images_pb2.Seeding | None:
-        """Return the message that starts or stops a node's image mirror for its zone, or None to change nothing.
-
-        The result is None if the node is not reachable or the fleet has no registry.
-        """
+    def _build_seeding(self, node: Node) -> images_pb2.Seeding | None:
+        """Return the message that starts or stops a node's seed, or None to change nothing."""
         if not self._images.registry or not self._is_reachable(node.id):
             return None
-        if seed.node_id != node.id:
-            return images_pb2.Seeding()
-        image = _choose_seed_image(self._images.inventory, node.platform)
+        if self._spare_images is None and _has_pushed_image(self._images.expected.tags):
+            return None  # any node can still turn out to be a holder
+        if not self.is_seed(node):
+            # A former holder, such as the node that has taken over, can have the only copy of a lost image.
+            return None if _has_pushed_image(self._images.lost.keys() & self._images.expected.tags) else _NO_SEEDING
         return images_pb2.Seeding(
-            wanted=True, image=image, address=node.address, port=SEED_PORT, source=self._list_registries(node)[0]
+            wanted=True,
+            image=_choose_seed_image(self._images.expected, node.platform),
+            address=node.address,
+            port=SEED_PORT,
+            source=self._list_registries(node)[0],
+            keeps_images=self._keeps_images(node),
         )
 
     async def _refresh_until_current(self) -> None:
@@ -217,7 +246,15 @@ class SeedRegistry:
         self._seeds = self._choose_seeds(members)
         seed_ids = {seed.node_id for seed in self._seeds.values()}
         self._seed_nodes = {node.id: node for node in members if node.id in seed_ids}
-        if previous != self._seeds:
+        previous_holders = self._holder_seeds
+        self._holder_seeds = {
+            node.id: self._endpoints[node.id]
+            for node in members
+            if node.id in self._endpoints and self._keeps_images(node)
+        }
+        if previous_holders != self._holder_seeds:
+            self._notify([node.id for node in members])
+        elif previous != self._seeds:
             self._notify(
                 [
                     node.id
@@ -227,14 +264,9 @@ class SeedRegistry:
             )
 
     def _choose_seeds(self, nodes: Sequence[Node]) -> Mapping[str, Seed]:
-        """Choose the node that mirrors images for each zone, among the nodes whose platform has the mirror's image.
-
-        A node at a controller's address is never chosen. It would get a certificate for that address, and could pose as
-        the registry.
-        """
+        """Choose the node that mirrors images for each zone, among the nodes whose platform has the mirror's image."""
         platforms = self._images.get_platform_images(REGISTRY_IMAGE)
-        hosts = {self._images.registry.rpartition(":")[0]}
-        hosts.update(self.registry_addresses.list_controller_hosts() if self.registry_addresses else ())
+        hosts = self._list_controller_hosts()
         eligible_ids = {node.id for node in nodes if node.platform in platforms and self._is_eligible(node.id)}
         seed_ids = choose_seeds((node for node in nodes if node.address not in hosts), eligible_ids)
         return {zone: Seed(node_id, self._endpoints.get(node_id, "")) for zone, node_id in seed_ids.items()}
@@ -248,6 +280,10 @@ class SeedRegistry:
         _log.info(event.kind, node=node.name, at=report.at, why=report.reason)
         await self._store.write_relaxed(lambda repositories: repositories.events.append(event, self._clock.now()))
         self._feed.publish("events")
+
+
+def _has_pushed_image(tags: Iterable[str]) -> bool:
+    return any(map(is_pushed_image, tags))
 
 
 def _choose_seed_image(inventory: ImageInventory, platform: str) -> str:

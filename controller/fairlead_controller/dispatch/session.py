@@ -288,13 +288,16 @@ class Session:
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
-            if self._images_due:
-                # Only the newest image sources are sent, however often they changed.
-                self._images_due = False
-                await self._write_message(context, pb.SessionResponse(image_sources=await self._read_image_sources()))
-            while self._outbox:
-                await self._write_message(context, self._outbox.popleft())
+            while self._images_due or self._outbox:
+                await self._write_message(context, await self._take_next_message())
             await self._send_assignment_update(context)
+
+    async def _take_next_message(self) -> pb.SessionResponse:
+        """Return the newest image sources if they have changed, because an instruction can depend on them."""
+        if self._images_due:
+            self._images_due = False
+            return pb.SessionResponse(image_sources=await self._read_image_sources())
+        return self._outbox.popleft()
 
     async def _send_assignment_update(self, context: Any) -> None:
         """Bring the agent to its newest assignment, if there is anything to send."""

@@ -70,7 +70,7 @@ class HolderImages:
         self._sessions = sessions
         self._instructions = instructions
         self._images = images
-        self._holders: Sequence[Node] = ()
+        self.holders: Sequence[Node] = ()
         self._checked_at = 0.0
         self._read_seconds = 0.0
         self._missing_since: dict[str, float] = {}
@@ -87,18 +87,18 @@ class HolderImages:
         recent = {node_id for node_id, at in self._sessions.get_last_seen().items() if now - at < REBOOT_SECONDS}
         placement, clusters = await self._store.read(partial(self._read, recent | self._sessions.get_connected_ids()))
         inventory = self._images.expected
-        announce({node.id: list_spare_images(inventory, clusters, node.platform) for node in placement.holders})
         # A lab's controller is not on a node, and does not run from an image.
         expects_takeover = placement.own is not None or CONTROLLER_IMAGE in inventory.tags
-        self._holders = placement.holders if expects_takeover else ()
+        self.holders = placement.holders if expects_takeover else ()
+        announce({node.id: list_spare_images(inventory, clusters, node.platform) for node in self.holders})
         if abs(now - self._checked_at) >= CHECK_INTERVAL_SECONDS:
             self._checked_at = now
-            missing = [node.id for node in self._holders if await self._is_image_missing(node)]
+            missing = [node.id for node in self.holders if await self._is_image_missing(node)]
             self._missing_since = {node_id: self._missing_since.get(node_id, now) for node_id in missing}
 
     def list_missing_images(self) -> Iterator[MissingControllerImage]:
         """Yield each holder that has had time to pull the controller's image, but does not have it."""
-        for node in self._holders:
+        for node in self.holders:
             since = self._missing_since.get(node.id)
             if since is not None and self._checked_at - since >= PULL_GRACE_SECONDS:
                 is_served = node.platform in self._images.get_platform_images(CONTROLLER_IMAGE)

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from fairlead_controller.images.durable_files import create_directory_durably, translate_disk_errors
-from fairlead_controller.images.layout import ALGORITHM, DATA, StorageLayout, is_digest, parse_digest_hex
 from fairlead_wire.display.formatting import format_size
 from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.images.layout import ALGORITHM, DATA, StorageLayout, is_digest, parse_digest_hex
 from fairlead_wire.util.atomic_files import sync_directory
 from fairlead_wire.util.cancellation import run_shielded
 

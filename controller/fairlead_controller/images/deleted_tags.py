@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from fairlead_controller.images.layout import StorageLayout
+from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
 MAX_TAGS = 10_000

@@ -17,7 +17,6 @@ import structlog
 
 from fairlead_controller.images.blob_store import RESERVED_BYTES, BlobStore, Reserve
 from fairlead_controller.images.image_files import ImageFiles
-from fairlead_controller.images.layout import StorageLayout
 from fairlead_controller.images.lost_images import merge_images, select_lost
 from fairlead_controller.images.manifests import build_fleet_image, parse_manifest
 from fairlead_controller.images.tag_changes import TagChanges, plan_deletion, plan_expiry, plan_prune, plan_put
@@ -31,6 +30,7 @@ from fairlead_controller.model.fleet_image import (
     TaggedImages,
     is_build,
 )
+from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.util.cancellation import run_shielded
 from fairlead_wire.util.supervisor import delay_first_round

@@ -13,9 +13,9 @@ from hashlib import sha256
 from typing import Any
 
 from fairlead_controller.images.image_config import ImageConfig
-from fairlead_controller.images.layout import is_digest
 from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.images.layout import is_digest
 
 # The registry's own limit (registry/handlers/manifests.go, maxManifestBodySize).
 MAX_MANIFEST_BYTES = 4 * 1024 * 1024

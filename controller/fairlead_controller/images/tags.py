@@ -14,9 +14,9 @@ from pathlib import Path
 
 from fairlead_controller.images.deleted_tags import DeletedTags
 from fairlead_controller.images.durable_files import read_link, write_link
-from fairlead_controller.images.layout import ALGORITHM, LAYERS, LINK, MANIFESTS, StorageLayout, is_digest
 from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_wire.errors import Invalid
+from fairlead_wire.images.layout import ALGORITHM, LAYERS, LINK, MANIFESTS, StorageLayout, is_digest
 from fairlead_wire.images.names import ImageName, parse_image_name
 from fairlead_wire.util.atomic_files import sync_directory
 

@@ -56,6 +56,14 @@ class DeletionResult:
     kept_builds: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True)
+class UncopiedImages:
+    """The references of the pushed images that no holder stores, and the reason of each holder by node name."""
+
+    references: tuple[str, ...] = ()
+    failures: Mapping[str, str] = field(default_factory=dict)
+
+
 PlatformImages = Mapping[str, FleetImage]
 """The images that share one reference, by platform."""
 TaggedImages = Mapping[str, PlatformImages]

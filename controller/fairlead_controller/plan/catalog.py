@@ -163,6 +163,11 @@ def is_public_image(reference: str) -> bool:
     return is_supported(tag) and reference in get_kubernetes_release(tag).images.values()
 
 
+def is_pushed_image(reference: str) -> bool:
+    """Return whether the full reference of a tag names a user's image, which no bundle can provide."""
+    return not is_public_image(reference) and not is_own_image(reference)
+
+
 def is_supported(version: str) -> bool:
     """Return whether a version is a patch of a supported minor version."""
     minor, _, patch = version.rpartition(".")

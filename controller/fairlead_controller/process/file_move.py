@@ -16,10 +16,10 @@ import structlog
 
 from fairlead_controller.backups.stored_snapshots import CONTENT_SUFFIXES, SNAPSHOTS_DIR, is_snapshot_file
 from fairlead_controller.images.durable_files import create_directory_durably
-from fairlead_controller.images.layout import DATA, StorageLayout, is_digest
 from fairlead_controller.images.tags import find_foreign_repository, list_links
 from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_wire.errors import Refused
+from fairlead_wire.images.layout import DATA, StorageLayout, is_digest
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.atomic_files import sync_directory, sync_file
 

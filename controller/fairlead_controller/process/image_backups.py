@@ -27,9 +27,9 @@ from fairlead_controller.backups.controller_backup_names import (
 from fairlead_controller.backups.objects.store import ObjectStore, read_bytes, read_file, verify_chunks, write_bytes
 from fairlead_controller.images.blob_store import BlobStore
 from fairlead_controller.images.durable_files import read_link, translate_disk_errors, write_link
-from fairlead_controller.images.layout import StorageLayout, is_digest, parse_digest_hex
 from fairlead_controller.images.tags import list_links
 from fairlead_wire.errors import Invalid, Missing
+from fairlead_wire.images.layout import StorageLayout, is_digest, parse_digest_hex
 
 _log = structlog.get_logger(__name__)
 

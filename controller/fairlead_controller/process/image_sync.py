@@ -17,12 +17,12 @@ from fairlead_controller.backups.objects.store import ObjectStore
 from fairlead_controller.images.durable_files import translate_disk_errors, write_link
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.image_files import list_index_digests
-from fairlead_controller.images.layout import LINK, MANIFESTS, StorageLayout
 from fairlead_controller.images.manifests import parse_manifest
 from fairlead_controller.images.tag_merge import TagMerge, TagVersion, merge_tags
 from fairlead_controller.process import image_backups
 from fairlead_controller.process.image_backups import ImageIndex
 from fairlead_wire.errors import Invalid, Missing
+from fairlead_wire.images.layout import LINK, MANIFESTS, StorageLayout
 from fairlead_wire.util.atomic_files import read_or_empty, remove_file, write_private
 
 _log = structlog.get_logger(__name__)

@@ -37,3 +37,4 @@ def list_image_tasks(images: StoredImages, subsystems: Subsystems, has_standbys:
         announce({})
     else:
         yield "keep images for a takeover", partial(deps.holder_images.run, announce)
+        yield "copy pushed images", deps.pushed_copies.run

@@ -50,11 +50,13 @@ def build_registry_config(files: RegistryFiles, address: str, secret: str) -> by
     return json.dumps(_build_common_config(files, address, secret) | {"storage": storage}).encode()
 
 
-def build_pull_through_config(files: RegistryFiles, address: str, source: str) -> bytes:
+def build_pull_through_config(files: RegistryFiles, address: str, source: str, keeps_images: bool = False) -> bytes:
     """Return the configuration of a seed, a pull-through cache of the registry at `source` ("HOST:PORT").
 
-    A pull-through cache always rejects pushes.
+    A pull-through cache always rejects pushes. With `keeps_images`, it expires nothing, because the controller may be
+    down at that time.
     """
+    ttl_hours = 0 if keeps_images else CACHE_TTL_HOURS
     cache_config = {
         "storage": {
             "filesystem": {"rootdirectory": files.root},
@@ -63,7 +65,7 @@ def build_pull_through_config(files: RegistryFiles, address: str, source: str) -
         },
         # Without a credential helper, the registry contacts its upstream at startup and panics if that fails
         # (registry/proxy/proxyauth.go). Our upstream never requests a password, so the helper never runs.
-        "proxy": {"remoteurl": f"https://{source}", "ttl": f"{CACHE_TTL_HOURS}h", "exec": {"command": "none"}},
+        "proxy": {"remoteurl": f"https://{source}", "ttl": f"{ttl_hours}h", "exec": {"command": "none"}},
         "middleware": {"repository": [{"name": "one-flight"}]},
     }
     return json.dumps(_build_common_config(files, address, "nothing is uploaded") | cache_config).encode()

@@ -19,8 +19,9 @@ from fairlead_agent.identity.enroll import Enroller
 from fairlead_agent.identity.renewer import IdentityRenewer
 from fairlead_agent.identity.store import TOKEN_FILE, IdentityStore
 from fairlead_agent.images.fetching import ImageFetcher
+from fairlead_agent.images.pushed_images import PushedImageKeeper
 from fairlead_agent.images.registry_trust import RegistryTrust
-from fairlead_agent.images.sources import ImageSourcesCache
+from fairlead_agent.images.sources import ImageSources, ImageSourcesCache
 from fairlead_agent.inspection.response import InspectionResponder
 from fairlead_agent.journal import Journal
 from fairlead_agent.loop import AgentLoop, Clock
@@ -38,6 +39,7 @@ from fairlead_agent.worker import Worker
 from fairlead_testing.agent.fake_host import FakeConnectivityChecker, FakeHost, FakeObjects, FakePolicy, FakeProber
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_testing.agent.invariants import validate_instructions, validate_view
+from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.protocol.inspection import InspectHost, Inspection
 from fairlead_wire.protocol.usage import Usage
@@ -67,6 +69,9 @@ class ConnectedAgent:
     policy: FakePolicy = field(default_factory=FakePolicy)
     seed: SeedManager | None = None
     """The service that lets the node act as the seed of its zone."""
+    pushed_images: PushedImageKeeper | None = None
+    pod_sources: ImageSources = field(default_factory=ImageSources)
+    """The image sources at the last `SyncImageSources`."""
     fleet_images: bool = True
     """Whether the node policy allows images from the fleet's registries."""
     tidy_seconds: float = 0.0
@@ -100,6 +105,10 @@ class ConnectedAgent:
             return HelloInfo(await collect_facts(), self.host.read_boot_id(), self.news)
 
         sources = ImageSourcesCache(self.fleet_images)
+
+        async def sync_sources(assignment: Assignment) -> None:
+            self.pod_sources = sources.current
+
         trust = RegistryTrust(self.host, store.load)
         fetching = ImageFetcher(
             runtime=self.runtime,
@@ -118,6 +127,8 @@ class ConnectedAgent:
                     inspector=InspectionResponder(self.inspect, clock.wall),
                     snapshots=self.snapshots,
                     image_fetcher=fetching,
+                    sync_sources=sync_sources,
+                    pushed_images=self.pushed_images,
                     copies=CopyStore(self.state) if self.stores_copies else None,
                 ),
                 self.conversations or {},

@@ -33,7 +33,6 @@ class Check(StrEnum):
     UNSEEN_DRAIN = "unseen-drain"
     PARALLEL_DRAINS = "parallel-drains"
     EARLY_WAVE = "early-wave"
-    LOST_IMAGES = "lost-images"
     LEAKED_PACKETS = "leaked-packets"
 
 

@@ -180,6 +180,17 @@ async def test_no_seed_is_selected_without_a_registry_or_its_image() -> None:
         assert not without_registry.HasField("seeding"), "a registry that is started again finds the seeds as they were"
 
 
+async def test_restarted_controller_changes_no_seed_until_it_knows_the_holders() -> None:
+    async with run_zone("n1", "n2", "n3") as fleet:
+        assert fleet.server.fake_images is not None
+        fleet.server.fake_images.add_images(build_fleet_image("docker.io/library/shop:1"))
+        await fleet.connect("n1", "n2", "n3")
+        assert not (await fleet.sessions["n2"].image_sources()).HasField("seeding")
+        fleet.server.dispatch.sessions.seeds.set_spare_images({"id-n2": ()}, ["id-n1", "id-n2", "id-n3"])
+        assert (await fleet.wait_for_sources("n2", is_seeding_requested)).seeding.keeps_images
+        assert not (await fleet.wait_for_sources("n1", is_seeding_requested)).seeding.keeps_images
+
+
 async def test_observe_only_agent_gets_no_seeding_request() -> None:
     async with run_zone("n1", "n2", "n3") as fleet:
         fleet.agents["n1"].assigned = Assignment("lab", "n1", 7)

@@ -9,14 +9,17 @@ from unittest.mock import AsyncMock
 import pytest
 
 from fairlead.agent.v1 import images_pb2
+from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_agent.pod_runtime import containerd
+from fairlead_agent.pod_runtime.source_sync import PullSourceSync
 from fairlead_agent.policy import NodePolicy
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.images.proxy import ENVIRONMENT_FILE
 from fairlead_wire.protocol import pod_runtimes as names
+from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.task import Footprint, TaskSpec
 from fairlead_wire.util.toml import render_toml
 
@@ -82,6 +85,26 @@ async def test_image_service_learns_all_images_of_the_fleet(host):
         "a.test/lost:1": digests | {"is_public": False},
         "a.test/arm:1": {"digest": "", "image_id": "", "is_public": False},
     }
+
+
+async def test_sync_writes_the_sources_with_the_certificates_of_a_new_holder(host):
+    seed = "192.0.2.2:7073"
+
+    async def install_certificates():
+        for registry in host.sources.current.pod_registries:
+            host.write(f"/etc/docker/certs.d/{registry}/ca.crt")
+
+    spares = images_pb2.SpareImages(holders=[seed, "../etc:1"])
+    host.sources.update_sources(images_pb2.ImageSources(registries=["fleet.test:7072"], spares=spares))
+    host.sources.update_sources(images_pb2.ImageSources(registries=["fleet.test:7072"]))  # the controller has restarted
+    await PullSourceSync(True, install_certificates, host.hooks.prepare)(Assignment(tasks=(TASK,)))
+    assert json.loads(read_sources(host))["fleet_registries"] == ["fleet.test:7072", seed]
+    assert read_preferred_hosts(host)[seed]["ca"] == [f"/etc/docker/certs.d/{seed}/ca.crt"]
+
+
+async def test_sync_is_refused_if_the_policy_forbids_the_fleets_images(host):
+    with pytest.raises(HostFailure, match="fleet_images"):
+        await PullSourceSync(False, AsyncMock(), host.hooks.prepare)(Assignment(tasks=(TASK,)))
 
 
 async def test_marker_of_current_sources_is_a_file_that_older_agents_delete(host):

@@ -170,6 +170,30 @@ async def test_seed_has_own_server_certificate_and_uses_node_identity_as_client(
     assert "PRIVATE" not in json.dumps(body), "no secret in what Docker shows"
 
 
+def build_holder_request() -> images_pb2.Seeding:
+    request = images_pb2.Seeding(keeps_images=True)
+    request.MergeFrom(SEED_REQUEST)
+    return request
+
+
+async def test_images_are_kept_only_after_the_seed_has_stopped_expiring_them(seed: SeedNode) -> None:
+    await seed.reconcile_once()
+    with pytest.raises(HostFailure, match="no seed"):
+        await seed.reconciler.wait_until_keeping()
+    async with seed.run_reconciler(build_holder_request()):
+        endpoint = await asyncio.create_task(seed.reconciler.wait_until_keeping())  # a command is also a task
+    assert endpoint.build_url("") == f"https://{SEED_ADDRESS}"
+    assert json.loads(seed.read_files()["config.json"])["proxy"]["ttl"] == "0h"
+    assert seed.engine.mutations[2:] == ["DELETE /containers/fairlead-seed", *seed.engine.mutations[:2]]
+
+
+async def test_failed_seed_does_not_delay_a_push(seed: SeedNode) -> None:
+    _occupy_port(seed)
+    async with seed.run_reconciler(build_holder_request()):
+        with pytest.raises(HostFailure, match="address already in use"):
+            await asyncio.create_task(seed.reconciler.wait_until_keeping())
+
+
 async def test_repeated_seed_request_changes_nothing(seed: SeedNode) -> None:
     await seed.reconcile_once()
     before, content = list(seed.engine.mutations), seed.read_files()

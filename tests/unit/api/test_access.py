@@ -86,7 +86,7 @@ READ_PREFIXES = ("Explain", "Get", "List", "Watch")
 OPERATOR_WRITES = {"CordonNode", "UncordonNode", "DrainNode", "PauseRollout", "ResumeRollout"}
 OPERATOR_READS = {"ValidateCluster", "PlanCluster", "CheckNodes", "PreviewDrain", "FindMissingImages"}
 # Uploaded blobs are not visible until PutFleetImage, which records an event.
-UPLOAD_METHODS = {"FindMissingBlobs", "UploadBlob"}
+UPLOAD_METHODS = {"FindMissingBlobs", "UploadBlob", "VerifyFleetImage"}
 SELF_SERVICE_METHODS = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay", "IssueCredential"}
 ADMIN_READS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit", "GetSsoSettings", "FindKeyDependents"}
 ENROLLMENT_METHODS = {"AcceptInvitation", "StartSsoLogin", "FinishSsoLogin"}

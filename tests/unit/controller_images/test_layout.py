@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fairlead_controller.images.layout import StorageLayout
 from fairlead_wire.errors import Invalid
+from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.images.names import ImageName, parse_image_name
 
 LAYOUT = StorageLayout(Path("/store"))

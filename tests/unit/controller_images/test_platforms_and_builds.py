@@ -10,11 +10,11 @@ import pytest
 
 from fairlead_controller.images.fleet_images import BUILD_GRACE_SECONDS
 from fairlead_controller.images.image_config import UNKNOWN_PLATFORM, ImageConfig, parse_image_config
-from fairlead_controller.images.layout import StorageLayout
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_testing.images.fleet_images import SmallImage, StoreHarness, build_small_image, upload_image
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import AMD64, ARM64
 from fairlead_wire.reasons import Reason

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS
-from fairlead_controller.images.layout import StorageLayout
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_testing.images.fleet_images import (
     StoreHarness,
@@ -20,6 +19,7 @@ from fairlead_testing.images.fleet_images import (
 )
 from fairlead_testing.small_disk import mount_small_disk
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
+from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import AMD64
 

@@ -85,7 +85,7 @@ def test_advice_opens_only_the_ports_of_each_role():
             f"udp {PODS} 53",
             f"tcp {PODS} 53,10250",
             "udp 192.0.2.1 8472",
-            "tcp 192.0.2.1 7070,7071,7072,10250",
+            "tcp 192.0.2.1 7070,7071,7072,7073,10250",
             "tcp 198.51.100.7 7071",
         },
     }
@@ -95,7 +95,7 @@ def test_advice_opens_the_metrics_ports_of_exposed_components():
     servers = [create_server(number, UFW, "192.") for number in (1, 2)]
     rules = list_ufw_rules(check_new_fleet(servers, "  monitoring: {exposeComponents: true}\n"))
     assert f"tcp {PODS} 53,2381,6443,9153,10249,10250,10257,10259" in rules["web-1"]
-    assert {f"tcp {PODS} 53,9153,10249,10250", "tcp 192.0.2.1 7070,7071,7072,9153,10249,10250"} <= rules["web-2"]
+    assert {f"tcp {PODS} 53,9153,10249,10250", "tcp 192.0.2.1 7070,7071,7072,7073,9153,10249,10250"} <= rules["web-2"]
 
 
 def test_firewall_of_a_member_is_checked_when_components_are_exposed_later(monkeypatch):
@@ -106,9 +106,10 @@ def test_firewall_of_a_member_is_checked_when_components_are_exposed_later(monke
 
 def test_advice_covers_every_server_of_a_large_cluster():
     rules = list_ufw_rules(check_new_fleet([create_server(number, UFW, "192.") for number in range(1, 21)]))
-    assert {"tcp 192.0.2.3 2379,2380,6443,7070,7071,7072,10250", "tcp 192.0.2.20 6443,7070,7071,7072,10250"} <= rules[
-        "web-2"
-    ]
+    assert {
+        "tcp 192.0.2.3 2379,2380,6443,7070,7071,7072,7073,10250",
+        "tcp 192.0.2.20 6443,7070,7071,7072,7073,10250",
+    } <= rules["web-2"]
 
 
 def test_single_server_must_accept_the_pods_of_its_spec_but_not_the_workstation():

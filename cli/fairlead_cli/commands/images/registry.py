@@ -30,6 +30,7 @@ from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.render import show_progress
 from fairlead_cli.images.upload import ImageUpload, UploadResult, list_fleet_images, upload_images
+from fairlead_cli.images.verification import describe_verification, verify_image
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.missing_images import format_image_count
 from fairlead_cli.render.plain_values import to_plain
@@ -96,6 +97,9 @@ def push(
     Prints the image reference to use in pod specs. Pods on containerd can also use the image's original name. Layers
     that the registry already has are skipped. To resume an interrupted push, run the command again.
 
+    The command waits until two other nodes store a copy, and until new pods on containerd get this image. It warns
+    about nodes that do not confirm.
+
     The image replaces only the image of the same platform. For nodes of several platforms, push each platform's image
     under the same name.
     """
@@ -116,15 +120,21 @@ def push(
     else:
         result = _push_image(context, docker, name, reference)
     [image] = result.images
+    verification = run_with_client(context, lambda client: verify_image(client, reference))
+    platforms = {image.platform, *(item.platform for item in listing.images if item.reference == reference)}
     print_err(
         "Note: Every node and user of the fleet can pull this image. For pods on containerd, it takes precedence over "
         "a public image with the same name and tag, in every cluster."
     )
-    if output is not OutputFormat.TABLE:
-        print_out(format_document(output, upload_result_to_plain(result)))
-        return
-    print_err(format_upload_result(result))
-    print_out(f"{result.registry}/{image.reference}" if result.registry else image.reference)
+    if output is OutputFormat.TABLE:
+        print_err(format_upload_result(result))
+    for line in describe_verification(verification, image.platform, platforms):
+        print_err(line)
+    if output is OutputFormat.TABLE:
+        print_out(f"{result.registry}/{image.reference}" if result.registry else image.reference)
+    else:
+        nodes = to_plain(verification) if verification is not None else {}
+        print_out(format_document(output, {**upload_result_to_plain(result), **nodes}))
 
 
 def rm(

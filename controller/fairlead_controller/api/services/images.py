@@ -10,6 +10,7 @@ from fairlead.api.v1 import images_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.missing_images import NodeImageService
 from fairlead_controller.api.actions.prune_images import delete_tags, describe_pruned, read_image_use
+from fairlead_controller.api.actions.verify_image import verify_image
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.fleet_image import FleetImage, ImageDeletion
@@ -98,6 +99,12 @@ class ImageService(NodeImageService):
             "image-added", f"Added image {image.reference} ({image.platform}, {image.digest}) to the fleet's registry."
         )
         return images_pb2.PutFleetImageResponse(image=_build_image_message(image))
+
+    async def VerifyFleetImage(
+        self, request: images_pb2.VerifyFleetImageRequest, context: Any
+    ) -> images_pb2.VerifyFleetImageResponse:
+        """Wait until other nodes have a copy of an image, and until new pods get it."""
+        return await verify_image(self._deps, str(parse_image_name(request.reference)))
 
     async def DeleteFleetImage(
         self, request: images_pb2.DeleteFleetImageRequest, context: Any

@@ -103,6 +103,7 @@ async def load_fleet_facts(deps: ApiDependencies, unreachable_free_nodes: Mappin
         node_backups=deps.get_node_backups(),
         missing_controller_images=list(deps.holder_images.list_missing_images()),
         lost_images=deps.images.lost.keys() & deps.images.expected.tags,
+        uncopied_images=deps.pushed_copies.find_uncopied(),
         is_refilling=bool(deps.images.recovering),
         availability=deps.get_availability(),
         failing_tasks=deps.supervisor.list_failing_tasks(),

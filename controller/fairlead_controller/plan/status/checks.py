@@ -214,6 +214,7 @@ CHECKS = (
     _warning("controller-backup-on-one-server", FleetFacts, node_backup_concerns.check_second_copy),
     _warning("controller-node-backup-failing", FleetFacts, node_backup_concerns.check_node_copies),
     _warning("images-lost", FleetFacts, image_builds.check_lost_images),
+    _warning("image-on-one-server", FleetFacts, image_builds.check_pushed_copies),
     _warning("takeover-image-missing", FleetFacts, image_builds.check_controller_images),
     *AVAILABILITY_CHECKS,
     _warning(FREE_NODE_UNREACHABLE, FleetFacts, node_concerns.check_free_nodes),

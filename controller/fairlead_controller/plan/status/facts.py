@@ -13,6 +13,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterState, NodeO
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_controller.model.fleet import FleetRecord
+from fairlead_controller.model.fleet_image import UncopiedImages
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.pending_node import WaitingServer
@@ -125,6 +126,7 @@ class FleetFacts:
     node_backups: NodeBackupStatus = field(default_factory=NodeBackupStatus)
     missing_controller_images: Sequence[MissingControllerImage] = ()
     lost_images: Collection[str] = ()
+    uncopied_images: UncopiedImages = field(default_factory=UncopiedImages)
     is_refilling: bool = False
     availability: HighAvailabilityStatus = field(default_factory=HighAvailabilityStatus)
     failing_tasks: Sequence[FailingTask] = ()

@@ -26,6 +26,7 @@ from fairlead_wire.protocol.usage import DOCKER, MAX_SPARE_IMAGE_DISK_USAGE
 # The subjects of the warnings.
 TAKEOVER_IMAGE = "takeover-image"
 LOST_IMAGES = "lost-images"
+UNCOPIED_IMAGES = "uncopied-images"
 NEW_IMAGES = "new-images"
 MISSING_IMAGES = "missing-images"
 
@@ -94,6 +95,22 @@ def check_lost_images(facts: FleetFacts) -> Iterator[Concern]:
             "log lists failed transfers.",
             "Run `fairlead bundle import FILE` or `fairlead images push IMAGE`. If you no longer need an image, run "
             "`fairlead images rm IMAGE`.",
+        )
+
+
+def check_pushed_copies(facts: FleetFacts) -> Iterator[Concern]:
+    """Warn about pushed images that no other server stores for the loss of the controller's server."""
+    uncopied = facts.uncopied_images
+    if uncopied.references:
+        images = join_names([to_familiar_name(reference) for reference in uncopied.references])
+        failures = sorted(uncopied.failures.items())
+        yield Concern(
+            (),
+            UNCOPIED_IMAGES,
+            f"Only the controller's server stores {images}. If that server fails, nodes cannot pull these images.",
+            " ".join(f"{node}: {failure or 'The copy is still in progress.'}" for node, failure in failures),
+            "Fix the cause on one of these nodes. The controller retries every minute. If you no longer need an "
+            "image, run `fairlead images rm IMAGE`.",
         )
 
 

@@ -65,13 +65,28 @@ func (s imageService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s imageService) forward(ctx context.Context, method string, body []byte) reply {
-	if method == imageStatusMethod {
-		if err := s.docker.copyIfChanged(ctx, decodeImage(body)); err != nil {
-			log.Print(err) // The kubelet can still pull the image.
-		}
+	switch method {
+	case imageStatusMethod:
+		return s.status(ctx, body)
+	case pullImageMethod:
+		return s.pull(ctx, body)
 	}
-	if method != pullImageMethod {
-		return s.next.call(ctx, method, body)
+	return s.next.call(ctx, method, body)
+}
+
+// status handles an ImageStatusRequest. It reports a tag as missing if another image was pushed under that tag. With
+// `imagePullPolicy: IfNotPresent`, the kubelet would otherwise keep using the previous image, or a public one.
+func (s imageService) status(ctx context.Context, request []byte) reply {
+	name := decodeImage(request)
+	if err := s.docker.copyIfChanged(ctx, name); err != nil {
+		log.Print(err) // The kubelet can still pull the image.
 	}
-	return s.pull(ctx, body)
+	response := s.next.call(ctx, imageStatusMethod, request)
+	if response.status != statusOK {
+		return response
+	}
+	if pushedID := findPushedID(name); pushedID != "" && pushedID != decodeImage(response.body) {
+		return reply{body: frame(nil), status: statusOK}
+	}
+	return response
 }

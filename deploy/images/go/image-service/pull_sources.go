@@ -29,9 +29,10 @@ type pullSources struct {
 
 // fleetImage has no digest and no ID if the fleet has the image only for other platforms.
 type fleetImage struct {
-	Digest   string
-	ID       string `json:"image_id"`
-	IsPublic bool   `json:"is_public"` // a bundle's copy of a public image
+	Digest     string
+	ID         string   `json:"image_id"`
+	IsPublic   bool     `json:"is_public"` // a bundle's copy of a public image
+	Registries []string // replaces FleetRegistries, if set
 }
 
 type mirror struct {
@@ -70,6 +71,19 @@ func readPullSources() (sources pullSources, err error) {
 	return sources, json.Unmarshal(content, &sources)
 }
 
+// findPushedID returns the ID of the image that a user has pushed under a tag for this platform, or "".
+func findPushedID(name string) string {
+	image, err := reference.ParseDockerRef(name)
+	if err != nil || isOwnImage(image) {
+		return ""
+	}
+	sources, _ := readPullSources() // A damaged file must not stop pods whose image is on the node.
+	if found := sources.FleetImages[image.String()]; !found.IsPublic {
+		return found.ID
+	}
+	return ""
+}
+
 func isOwnImage(image reference.Named) bool {
 	return strings.HasPrefix(image.Name(), ownImagePrefix)
 }
@@ -78,7 +92,11 @@ func isOwnImage(image reference.Named) bool {
 func (s pullSources) listCandidates(image reference.Named) (candidates []candidate) {
 	inFleet, isListed := s.findFleetImage(image)
 	if inFleet.Digest != "" {
-		for _, registry := range s.FleetRegistries {
+		registries := s.FleetRegistries
+		if inFleet.Registries != nil {
+			registries = inFleet.Registries
+		}
+		for _, registry := range registries {
 			candidates = append(candidates, candidate{name: registry + "/" + image.Name() + "@" + inFleet.Digest})
 		}
 	}

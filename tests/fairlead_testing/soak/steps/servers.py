@@ -1,21 +1,31 @@
-"""The replacement of a running server, and the loss of the controller's server."""
+"""The replacement of a running server, the loss of the controller's server, and the images that must survive it."""
 
 from __future__ import annotations
 
 import re
+import time
 
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
 from fairlead_testing.lab.lost_server import can_take_over, format_takeover
 from fairlead_testing.lab.systemd_servers import cut_power, enable_ufw, get_server_address, power_on, run_on_server
-from fairlead_testing.soak.application import CLAIM, build_image, format_image
+from fairlead_testing.soak.application import CLAIM
 from fairlead_testing.soak.checks import assert_cluster_is_settled
 from fairlead_testing.soak.cluster import CLUSTER, LAB, Soak
-from fairlead_testing.soak.history import Check, KnownFault, Probe, Problem
+from fairlead_testing.soak.history import Probe
+from fairlead_testing.soak.pushed_images import push_new_image, run_image
 from fairlead_testing.soak.step import Step
-from fairlead_testing.soak.steps.faults import NODE_LOSS_LIMITS, SLOW_FAILOVER
+from fairlead_testing.soak.steps.faults import NODE_LOSS_LIMITS
+from fairlead_wire.protocol.copies import parse_copy_names
 
-UNUSED_VERSION = 0
-"""No pod runs this version of the site, so no node has all of its layers."""
+REPOSITORY = "fairlead-test/page"
+
+
+def push_and_run(soak: Soak) -> None:
+    """Start pods right after a push, as a CI job does. The second push replaces the image of the same tag."""
+    reference = f"{REPOSITORY}:{time.time_ns()}"
+    for _ in range(2):
+        page = push_new_image(soak, reference)
+        assert run_image(soak, reference, soak.model.members) == dict.fromkeys(soak.model.members, page)
 
 
 def replace_running_node(soak: Soak) -> None:
@@ -48,27 +58,34 @@ def take_over(soak: Soak) -> None:
     if soak.find_volume_node() != lost:
         soak.move_volume(lost)
     soak.place_site_replica(lost)
+    needed_image, unused_image = f"{REPOSITORY}:needed", f"{REPOSITORY}:unused"
+    needed_page = push_new_image(soak, needed_image)
+    unused_page = push_new_image(soak, unused_image)
     backed_up = soak.back_up_volume()
-    unused_image = format_image(UNUSED_VERSION)
-    build_image(soak.user.home / "unused-site", UNUSED_VERSION)
-    soak.push_image(unused_image)
-    soak.wait_for("the survivors store the controller's backup", lambda: all(map(can_take_over, survivors)))
+    soak.wait_for(
+        "the survivors store a backup that lists the images",
+        lambda: all(can_take_over(node) and _has_backup_since(node, backed_up) for node in survivors),
+    )
     soak.user.run(format_takeover(survivor), 1)
     run_on_server(survivor, "test ! -e /var/lib/fairlead-controller")
 
     with soak.expect_no_restart(*survivors):
         cut_power(lost)
         assert re.search(r"fairlead controller --host \S+ restore", soak.user.run("fairlead status", 1))
-        soak.kubectl(f"--context fairlead-{CLUSTER}@{survivor} get namespaces")
+        context = f"--context fairlead-{CLUSTER}@{survivor}"
+        soak.kubectl(f"{context} get namespaces")
+        assert run_image(soak, needed_image, survivors, context) == dict.fromkeys(survivors, needed_page)
         assert f"fairlead node replace {lost}" in soak.user.run(format_takeover(survivor))
     soak.model.controller = survivor
-    _push_lost_images(soak, unused_image)
+    lost_images = [image["reference"] for image in soak.user.json("fairlead images ls")["lost_images"]]
+    assert [reference for reference in lost_images if "/fairlead-test/" in reference] == []
     new = _add_spare_server(soak)
     soak.swap_member(lost, new)
     soak.user.run(f"fairlead node replace {lost} --with {new} -y")
     soak.user.run("fairlead volume restore --missing -y")
     soak.allow_rollback(Probe.VOLUME, backed_up)
     assert_cluster_is_settled(soak)
+    assert run_image(soak, unused_image, [new]) == {new: unused_page}
     _expect_harmless_return(soak, lost)
     soak.reinstall_server(lost)
 
@@ -91,14 +108,9 @@ def _open_control_plane_ports(preview: str) -> None:
         run_on_server(node, script)
 
 
-def _push_lost_images(soak: Soak, unused_image: str) -> None:
-    references = {image["reference"] for image in soak.user.json("fairlead images ls")["images"]}
-    pushed = [format_image(version) for version in range(1, soak.model.site_version + 1)]
-    lost = [image for image in (*pushed, unused_image) if not any(item.endswith(image) for item in references)]
-    if lost:
-        soak.workload.history.problems.append(Problem(Check.LOST_IMAGES, f"the registry has lost {lost}"))
-    for image in set(lost) - {unused_image}:
-        soak.push_image(image)
+def _has_backup_since(node: str, since: float) -> bool:
+    files = run_on_server(node, "find /var/lib/fairlead/copies -path '*/controller/*.enc' -printf '%f\\n'")
+    return any(name.created_at >= int(since) for name in parse_copy_names(files.split()))
 
 
 def _expect_harmless_return(soak: Soak, node: str) -> None:
@@ -114,10 +126,6 @@ def _expect_harmless_return(soak: Soak, node: str) -> None:
 
 STEPS = [
     Step("replace-node", replace_running_node, {Probe.VOLUME: 180}),
-    Step(
-        "takeover",
-        take_over,
-        NODE_LOSS_LIMITS | {Probe.PORT: 900, Probe.VOLUME: 900},
-        SLOW_FAILOVER | {Check.LOST_IMAGES: KnownFault("A pushed image has no copy on another server.")},
-    ),
+    Step("push", push_and_run),
+    Step("takeover", take_over, NODE_LOSS_LIMITS | {Probe.PORT: 900, Probe.VOLUME: 900}),
 ]

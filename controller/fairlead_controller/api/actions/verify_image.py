@@ -1,0 +1,60 @@
+"""Waits until a pushed image is in effect: the holders store it, and new pods get it on every node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+from fairlead.agent.v1 import images_pb2 as agent_pb2
+from fairlead.agent.v1 import session_pb2
+from fairlead.api.v1 import images_pb2
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
+from fairlead_controller.model.node import Node
+from fairlead_wire.errors import FairleadError, Missing
+from fairlead_wire.reasons import Reason
+
+SYNC_TIMEOUT_SECONDS = 30.0
+
+
+async def verify_image(deps: ApiDependencies, reference: str) -> images_pb2.VerifyFleetImageResponse:
+    """Wait for the holders and then for all nodes, and return those that have failed. Raises `Missing`.
+
+    The first push starts the holders' seeds. The sources that nodes confirm afterward therefore list those seeds.
+    """
+    images = deps.images.get_platform_images(reference)
+    if not images:
+        raise Missing(
+            f"Image {reference} not found in the fleet's registry.",
+            "Run `fairlead images ls` to list images.",
+            reason=Reason.IMAGE_NOT_FOUND,
+        )
+    copies = await deps.pushed_copies.copy(list_pushed_images({reference: images}))
+    enrolled, claims = await deps.store.read(lambda repositories: (repositories.nodes.all(), repositories.claims.all()))
+    nodes = [node for node in enrolled if not node.revoked]
+    member_ids = {claim.node_id for claim in claims}
+    members = [node for node in nodes if node.id in member_ids]
+    connected = deps.sessions.get_connected_ids()
+    failures = await asyncio.gather(*(_sync_sources(deps, node, node.id in connected) for node in members))
+    return images_pb2.VerifyFleetImageResponse(
+        unconfirmed_nodes=_list_failures({node.name: text for node, text in zip(members, failures, strict=True)}),
+        copy_nodes=sorted(name for name, failure in copies.items() if not failure),
+        failed_copies=_list_failures(copies),
+        node_platforms=sorted({node.platform for node in nodes}),
+    )
+
+
+async def _sync_sources(deps: ApiDependencies, node: Node, is_connected: bool) -> str:
+    """Make a node's pods use the current image sources, and return the failure or an empty string."""
+    if not is_connected:
+        return "The node's agent is not connected to the controller."
+    instruction = session_pb2.Instruction(sync_image_sources=agent_pb2.SyncImageSources())
+    try:
+        await deps.instructions.execute(node.id, instruction, SYNC_TIMEOUT_SECONDS)
+    except FairleadError as error:
+        return error.message
+    return ""
+
+
+def _list_failures(failures: Mapping[str, str]) -> list[images_pb2.ImageNodeFailure]:
+    return [images_pb2.ImageNodeFailure(node=name, message=text) for name, text in sorted(failures.items()) if text]
