@@ -326,6 +326,11 @@ class ImageService(Service[Way]):
     """Uploads a blob. Fails if the data does not match the declared size and digest."""
     put_fleet_image = Call("PutFleetImage", images_pb2.PutFleetImageRequest, images_pb2.PutFleetImageResponse)
     """Stores an image manifest under a reference. All blobs of the image must be uploaded first."""
+    verify_fleet_image = Call(
+        "VerifyFleetImage", images_pb2.VerifyFleetImageRequest, images_pb2.VerifyFleetImageResponse
+    )
+    """Waits until new pods get the stored image, and until other nodes have a copy. Returns the nodes that have
+    failed."""
     delete_fleet_image = Call(
         "DeleteFleetImage", images_pb2.DeleteFleetImageRequest, images_pb2.DeleteFleetImageResponse
     )

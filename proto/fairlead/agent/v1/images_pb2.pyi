@@ -211,18 +211,28 @@ class SpareImages(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REFERENCES_FIELD_NUMBER: _builtins.int
+    HOLDERS_FIELD_NUMBER: _builtins.int
+    OWN_SEED_FIELD_NUMBER: _builtins.int
+    own_seed: _builtins.str
+    """The entry of `holders` that runs on this node. Empty if there is none."""
     @_builtins.property
     def references(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The fully qualified references of the images, most important first."""
+
+    @_builtins.property
+    def holders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The seeds that keep the pushed images, in the format `HOST:PORT`."""
 
     def __init__(
         self,
         *,
         references: _abc.Iterable[_builtins.str] | None = ...,
+        holders: _abc.Iterable[_builtins.str] | None = ...,
+        own_seed: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["references", b"references"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["holders", b"holders", "own_seed", b"own_seed", "references", b"references"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -335,6 +345,7 @@ class Seeding(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
+    KEEPS_IMAGES_FIELD_NUMBER: _builtins.int
     wanted: _builtins.bool
     """Whether the node must run a seed. If false, the seed is stopped and the other fields are empty."""
     image: _builtins.str
@@ -345,6 +356,8 @@ class Seeding(_message.Message):
     """The TCP port on which the seed listens."""
     source: _builtins.str
     """The registry from which the seed pulls missing images, in the format `HOST:PORT`."""
+    keeps_images: _builtins.bool
+    """Whether the seed keeps the pushed images. Its content then expires only through `KeepImages`."""
     def __init__(
         self,
         *,
@@ -353,10 +366,11 @@ class Seeding(_message.Message):
         address: _builtins.str = ...,
         port: _builtins.int = ...,
         source: _builtins.str = ...,
+        keeps_images: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "image", b"image", "port", b"port", "source", b"source", "wanted", b"wanted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "image", b"image", "keeps_images", b"keeps_images", "port", b"port", "source", b"source", "wanted", b"wanted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -435,6 +449,79 @@ class FoundImages(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FoundImages: _TypeAlias = FoundImages  # noqa: Y015
+
+@_typing.final
+class SyncImageSources(_message.Message):
+    """Instructs the agent to apply the last `ImageSources` to the pod runtime. The result is sent when new pods use them."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SyncImageSources: _TypeAlias = SyncImageSources  # noqa: Y015
+
+@_typing.final
+class KeepImages(_message.Message):
+    """Instructs the agent to store images in its seed. Requires `Seeding.keeps_images`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGES_FIELD_NUMBER: _builtins.int
+    IS_COMPLETE_FIELD_NUMBER: _builtins.int
+    is_complete: _builtins.bool
+    """Whether `images` has all pushed images. The agent then deletes the content that the fleet no longer has."""
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
+        """The images, of any platform, most important first."""
+
+    def __init__(
+        self,
+        *,
+        images: _abc.Iterable[Global___FleetImage] | None = ...,
+        is_complete: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "is_complete", b"is_complete"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeepImages: _TypeAlias = KeepImages  # noqa: Y015
+
+@_typing.final
+class KeptImages(_message.Message):
+    """The result of `KeepImages`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIGESTS_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    failure: _builtins.str
+    """The reason that the first of the other images is missing, in one sentence."""
+    @_builtins.property
+    def digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The manifest digests of the requested images that the seed has on disk, with all their layers."""
+
+    def __init__(
+        self,
+        *,
+        digests: _abc.Iterable[_builtins.str] | None = ...,
+        failure: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digests", b"digests", "failure", b"failure"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeptImages: _TypeAlias = KeptImages  # noqa: Y015
 
 @_typing.final
 class FetchImage(_message.Message):

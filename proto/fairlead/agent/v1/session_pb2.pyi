@@ -572,6 +572,7 @@ class InstructionResult(_message.Message):
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     INSPECTION_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    KEPT_IMAGES_FIELD_NUMBER: _builtins.int
     AGENT_UPGRADE_FIELD_NUMBER: _builtins.int
     PODS_LEFT_FIELD_NUMBER: _builtins.int
     OBJECT_PAGE_FIELD_NUMBER: _builtins.int
@@ -601,6 +602,10 @@ class InstructionResult(_message.Message):
     @_builtins.property
     def images(self) -> _images_pb2.FoundImages:
         """The result of `FindImages`."""
+
+    @_builtins.property
+    def kept_images(self) -> _images_pb2.KeptImages:
+        """The result of `KeepImages`."""
 
     @_builtins.property
     def agent_upgrade(self) -> _agent_upgrades_pb2.UpgradeReport:
@@ -651,6 +656,7 @@ class InstructionResult(_message.Message):
         snapshots: _snapshots_pb2.Snapshots | None = ...,
         inspection: _inspection_pb2.InspectionReport | None = ...,
         images: _images_pb2.FoundImages | None = ...,
+        kept_images: _images_pb2.KeptImages | None = ...,
         agent_upgrade: _agent_upgrades_pb2.UpgradeReport | None = ...,
         pods_left: _draining_pb2.PodsLeft | None = ...,
         object_page: _listing_pb2.ObjectPage | None = ...,
@@ -662,11 +668,11 @@ class InstructionResult(_message.Message):
         copy: _copies_pb2.CopyResult | None = ...,
         release_preview: _helm_pb2.ReleasePreview | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "object_page", b"object_page", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "agent_upgrade", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison", "volume", "copy", "release_preview"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "kept_images", "agent_upgrade", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison", "volume", "copy", "release_preview"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -960,6 +966,8 @@ class Instruction(_message.Message):
     INSPECT_HOST_FIELD_NUMBER: _builtins.int
     FIND_IMAGES_FIELD_NUMBER: _builtins.int
     FETCH_IMAGE_FIELD_NUMBER: _builtins.int
+    SYNC_IMAGE_SOURCES_FIELD_NUMBER: _builtins.int
+    KEEP_IMAGES_FIELD_NUMBER: _builtins.int
     UPGRADE_AGENT_FIELD_NUMBER: _builtins.int
     CORDON_NODE_FIELD_NUMBER: _builtins.int
     DRAIN_NODE_FIELD_NUMBER: _builtins.int
@@ -1000,6 +1008,14 @@ class Instruction(_message.Message):
     @_builtins.property
     def fetch_image(self) -> _images_pb2.FetchImage:
         """Pulls an image."""
+
+    @_builtins.property
+    def sync_image_sources(self) -> _images_pb2.SyncImageSources:
+        """Applies the last image sources to the pod runtime."""
+
+    @_builtins.property
+    def keep_images(self) -> _images_pb2.KeepImages:
+        """Stores pushed images in the node's seed."""
 
     @_builtins.property
     def upgrade_agent(self) -> _agent_upgrades_pb2.UpgradeAgent:
@@ -1071,6 +1087,8 @@ class Instruction(_message.Message):
         inspect_host: _inspection_pb2.InspectHost | None = ...,
         find_images: _images_pb2.FindImages | None = ...,
         fetch_image: _images_pb2.FetchImage | None = ...,
+        sync_image_sources: _images_pb2.SyncImageSources | None = ...,
+        keep_images: _images_pb2.KeepImages | None = ...,
         upgrade_agent: _agent_upgrades_pb2.UpgradeAgent | None = ...,
         cordon_node: _draining_pb2.CordonNode | None = ...,
         drain_node: _draining_pb2.DrainNode | None = ...,
@@ -1087,11 +1105,11 @@ class Instruction(_message.Message):
         preview_release: _helm_pb2.PreviewRelease | None = ...,
         ping: Global___Ping | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_snapshots", b"list_snapshots", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "copy", "delete_returned_nodes", "preview_release", "ping"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "sync_image_sources", "keep_images", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "copy", "delete_returned_nodes", "preview_release", "ping"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 

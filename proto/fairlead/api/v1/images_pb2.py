@@ -26,15 +26,15 @@ from fairlead.api.v1 import clusters_pb2 as fairlead_dot_api_dot_v1_dot_clusters
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/images.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xac\x01\n\nFleetImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x10\n\x08image_id\x18\x03 \x01(\t\x12\x12\n\nsize_bytes\x18\x04 \x01(\x03\x12/\n\x0b\x63reate_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08platform\x18\x06 \x01(\t\x12\x12\n\nsuperseded\x18\x07 \x01(\x08\"-\n\x16ListFleetImagesRequest\x12\x13\n\x0bshow_builds\x18\x01 \x01(\x08\"2\n\x08ZoneSeed\x12\x0c\n\x04zone\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\n\n\x02\x61t\x18\x03 \x01(\t\"\xf5\x01\n\x17ListFleetImagesResponse\x12+\n\x06images\x18\x01 \x03(\x0b\x32\x1b.fairlead.api.v1.FleetImage\x12\x10\n\x08registry\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12(\n\x05seeds\x18\x04 \x03(\x0b\x32\x19.fairlead.api.v1.ZoneSeed\x12\x18\n\x10stores_platforms\x18\x05 \x01(\x08\x12\x30\n\x0blost_images\x18\x06 \x03(\x0b\x32\x1b.fairlead.api.v1.FleetImage\x12\x11\n\trefilling\x18\x07 \x01(\x08\"*\n\x17\x46indMissingBlobsRequest\x12\x0f\n\x07\x64igests\x18\x01 \x03(\t\"+\n\x18\x46indMissingBlobsResponse\x12\x0f\n\x07\x64igests\x18\x01 \x03(\t\".\n\x08\x42lobHead\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\"V\n\x11UploadBlobRequest\x12)\n\x04head\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.BlobHeadH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\x06\n\x04part\"\x14\n\x12UploadBlobResponse\";\n\x14PutFleetImageRequest\x12\x11\n\treference\x18\x01 \x01(\t\x12\x10\n\x08manifest\x18\x02 \x01(\x0c\"C\n\x15PutFleetImageResponse\x12*\n\x05image\x18\x01 \x01(\x0b\x32\x1b.fairlead.api.v1.FleetImage\"M\n\x17\x44\x65leteFleetImageRequest\x12\x11\n\treference\x18\x01 \x01(\t\x12\x10\n\x08platform\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"D\n\x18\x44\x65leteFleetImageResponse\x12\x13\n\x0b\x66reed_bytes\x18\x01 \x01(\x03\x12\x13\n\x0bkept_builds\x18\x02 \x03(\t\">\n\x17PruneFleetImagesRequest\x12\x0f\n\x07\x64ry_run\x18\x01 \x01(\x08\x12\x12\n\nreferences\x18\x02 \x03(\t\"\\\n\x18PruneFleetImagesResponse\x12+\n\x06images\x18\x01 \x03(\x0b\x32\x1b.fairlead.api.v1.FleetImage\x12\x13\n\x0b\x66reed_bytes\x18\x02 \x01(\x03\"g\n\x0cMissingImage\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x11\n\treference\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x10\n\x08in_fleet\x18\x04 \x01(\x08\x12\x10\n\x08platform\x18\x05 \x01(\t\"J\n\x18\x46indMissingImagesRequest\x12.\n\x06source\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.ClusterSource\"e\n\x19\x46indMissingImagesResponse\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.api.v1.MissingImage\x12\x19\n\x11unreachable_nodes\x18\x02 \x03(\t\"G\n\x15PrefetchImagesRequest\x12.\n\x06source\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.ClusterSource\"\x86\x01\n\x16PrefetchImagesResponse\x12,\n\x05image\x18\x01 \x01(\x0b\x32\x1d.fairlead.api.v1.MissingImage\x12-\n\x05state\x18\x02 \x01(\x0e\x32\x1e.fairlead.api.v1.PrefetchState\x12\x0f\n\x07message\x18\x03 \x01(\t*\x80\x01\n\rPrefetchState\x12\x1e\n\x1aPREFETCH_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17PREFETCH_STATE_FETCHING\x10\x01\x12\x17\n\x13PREFETCH_STATE_DONE\x10\x02\x12\x19\n\x15PREFETCH_STATE_FAILED\x10\x03\x32\xb9\x06\n\x0cImageService\x12\x64\n\x0fListFleetImages\x12\'.fairlead.api.v1.ListFleetImagesRequest\x1a(.fairlead.api.v1.ListFleetImagesResponse\x12g\n\x10\x46indMissingBlobs\x12(.fairlead.api.v1.FindMissingBlobsRequest\x1a).fairlead.api.v1.FindMissingBlobsResponse\x12W\n\nUploadBlob\x12\".fairlead.api.v1.UploadBlobRequest\x1a#.fairlead.api.v1.UploadBlobResponse(\x01\x12^\n\rPutFleetImage\x12%.fairlead.api.v1.PutFleetImageRequest\x1a&.fairlead.api.v1.PutFleetImageResponse\x12g\n\x10\x44\x65leteFleetImage\x12(.fairlead.api.v1.DeleteFleetImageRequest\x1a).fairlead.api.v1.DeleteFleetImageResponse\x12g\n\x10PruneFleetImages\x12(.fairlead.api.v1.PruneFleetImagesRequest\x1a).fairlead.api.v1.PruneFleetImagesResponse\x12j\n\x11\x46indMissingImages\x12).fairlead.api.v1.FindMissingImagesRequest\x1a*.fairlead.api.v1.FindMissingImagesResponse\x12\x63\n\x0ePrefetchImages\x12&.fairlead.api.v1.PrefetchImagesRequest\x1a\'.fairlead.api.v1.PrefetchImagesResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/images.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xac\x01\n\nFleetImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x10\n\x08image_id\x18\x03 \x01(\t\x12\x12\n\nsize_bytes\x18\x04 \x01(\x03\x12/\n\x0b\x63reate_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08platform\x18\x06 \x01(\t\x12\x12\n\nsuperseded\x18\x07 \x01(\x08\"-\n\x16ListFleetImagesRequest\x12\x13\n\x0bshow_builds\x18\x01 \x01(\x08\"2\n\x08ZoneSeed\x12\x0c\n\x04zone\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\n\n\x02\x61t\x18\x03 \x01(\t\"\xf5\x01\n\x17ListFleetImagesResponse\x12+\n\x06images\x18\x01 \x03(\x0b\x32\x1b.fairlead.api.v1.FleetImage\x12\x10\n\x08registry\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12(\n\x05seeds\x18\x04 \x03(\x0b\x32\x19.fairlead.api.v1.ZoneSeed\x12\x18\n\x10stores_platforms\x18\x05 \x01(\x08\x12\x30\n\x0blost_images\x18\x06 \x03(\x0b\x32\x1b.fairlead.api.v1.FleetImage\x12\x11\n\trefilling\x18\x07 \x01(\x08\"*\n\x17\x46indMissingBlobsRequest\x12\x0f\n\x07\x64igests\x18\x01 \x03(\t\"+\n\x18\x46indMissingBlobsResponse\x12\x0f\n\x07\x64igests\x18\x01 \x03(\t\".\n\x08\x42lobHead\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\"V\n\x11UploadBlobRequest\x12)\n\x04head\x18\x01 \x01(\x0b\x32\x19.fairlead.api.v1.BlobHeadH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\x06\n\x04part\"\x14\n\x12UploadBlobResponse\";\n\x14PutFleetImageRequest\x12\x11\n\treference\x18\x01 \x01(\t\x12\x10\n\x08manifest\x18\x02 \x01(\x0c\"C\n\x15PutFleetImageResponse\x12*\n\x05image\x18\x01 \x01(\x0b\x32\x1b.fairlead.api.v1.FleetImage\",\n\x17VerifyFleetImageRequest\x12\x11\n\treference\x18\x01 \x01(\t\"1\n\x10ImageNodeFailure\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\"\xbe\x01\n\x18VerifyFleetImageResponse\x12<\n\x11unconfirmed_nodes\x18\x01 \x03(\x0b\x32!.fairlead.api.v1.ImageNodeFailure\x12\x12\n\ncopy_nodes\x18\x02 \x03(\t\x12\x38\n\rfailed_copies\x18\x03 \x03(\x0b\x32!.fairlead.api.v1.ImageNodeFailure\x12\x16\n\x0enode_platforms\x18\x04 \x03(\t\"M\n\x17\x44\x65leteFleetImageRequest\x12\x11\n\treference\x18\x01 \x01(\t\x12\x10\n\x08platform\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"D\n\x18\x44\x65leteFleetImageResponse\x12\x13\n\x0b\x66reed_bytes\x18\x01 \x01(\x03\x12\x13\n\x0bkept_builds\x18\x02 \x03(\t\">\n\x17PruneFleetImagesRequest\x12\x0f\n\x07\x64ry_run\x18\x01 \x01(\x08\x12\x12\n\nreferences\x18\x02 \x03(\t\"\\\n\x18PruneFleetImagesResponse\x12+\n\x06images\x18\x01 \x03(\x0b\x32\x1b.fairlead.api.v1.FleetImage\x12\x13\n\x0b\x66reed_bytes\x18\x02 \x01(\x03\"g\n\x0cMissingImage\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x11\n\treference\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x10\n\x08in_fleet\x18\x04 \x01(\x08\x12\x10\n\x08platform\x18\x05 \x01(\t\"J\n\x18\x46indMissingImagesRequest\x12.\n\x06source\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.ClusterSource\"e\n\x19\x46indMissingImagesResponse\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.api.v1.MissingImage\x12\x19\n\x11unreachable_nodes\x18\x02 \x03(\t\"G\n\x15PrefetchImagesRequest\x12.\n\x06source\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.ClusterSource\"\x86\x01\n\x16PrefetchImagesResponse\x12,\n\x05image\x18\x01 \x01(\x0b\x32\x1d.fairlead.api.v1.MissingImage\x12-\n\x05state\x18\x02 \x01(\x0e\x32\x1e.fairlead.api.v1.PrefetchState\x12\x0f\n\x07message\x18\x03 \x01(\t*\x80\x01\n\rPrefetchState\x12\x1e\n\x1aPREFETCH_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17PREFETCH_STATE_FETCHING\x10\x01\x12\x17\n\x13PREFETCH_STATE_DONE\x10\x02\x12\x19\n\x15PREFETCH_STATE_FAILED\x10\x03\x32\xa2\x07\n\x0cImageService\x12\x64\n\x0fListFleetImages\x12\'.fairlead.api.v1.ListFleetImagesRequest\x1a(.fairlead.api.v1.ListFleetImagesResponse\x12g\n\x10\x46indMissingBlobs\x12(.fairlead.api.v1.FindMissingBlobsRequest\x1a).fairlead.api.v1.FindMissingBlobsResponse\x12W\n\nUploadBlob\x12\".fairlead.api.v1.UploadBlobRequest\x1a#.fairlead.api.v1.UploadBlobResponse(\x01\x12^\n\rPutFleetImage\x12%.fairlead.api.v1.PutFleetImageRequest\x1a&.fairlead.api.v1.PutFleetImageResponse\x12g\n\x10VerifyFleetImage\x12(.fairlead.api.v1.VerifyFleetImageRequest\x1a).fairlead.api.v1.VerifyFleetImageResponse\x12g\n\x10\x44\x65leteFleetImage\x12(.fairlead.api.v1.DeleteFleetImageRequest\x1a).fairlead.api.v1.DeleteFleetImageResponse\x12g\n\x10PruneFleetImages\x12(.fairlead.api.v1.PruneFleetImagesRequest\x1a).fairlead.api.v1.PruneFleetImagesResponse\x12j\n\x11\x46indMissingImages\x12).fairlead.api.v1.FindMissingImagesRequest\x1a*.fairlead.api.v1.FindMissingImagesResponse\x12\x63\n\x0ePrefetchImages\x12&.fairlead.api.v1.PrefetchImagesRequest\x1a\'.fairlead.api.v1.PrefetchImagesResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.images_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PREFETCHSTATE']._serialized_start=1815
-  _globals['_PREFETCHSTATE']._serialized_end=1943
+  _globals['_PREFETCHSTATE']._serialized_start=2105
+  _globals['_PREFETCHSTATE']._serialized_end=2233
   _globals['_FLEETIMAGE']._serialized_start=115
   _globals['_FLEETIMAGE']._serialized_end=287
   _globals['_LISTFLEETIMAGESREQUEST']._serialized_start=289
@@ -57,24 +57,30 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PUTFLEETIMAGEREQUEST']._serialized_end=942
   _globals['_PUTFLEETIMAGERESPONSE']._serialized_start=944
   _globals['_PUTFLEETIMAGERESPONSE']._serialized_end=1011
-  _globals['_DELETEFLEETIMAGEREQUEST']._serialized_start=1013
-  _globals['_DELETEFLEETIMAGEREQUEST']._serialized_end=1090
-  _globals['_DELETEFLEETIMAGERESPONSE']._serialized_start=1092
-  _globals['_DELETEFLEETIMAGERESPONSE']._serialized_end=1160
-  _globals['_PRUNEFLEETIMAGESREQUEST']._serialized_start=1162
-  _globals['_PRUNEFLEETIMAGESREQUEST']._serialized_end=1224
-  _globals['_PRUNEFLEETIMAGESRESPONSE']._serialized_start=1226
-  _globals['_PRUNEFLEETIMAGESRESPONSE']._serialized_end=1318
-  _globals['_MISSINGIMAGE']._serialized_start=1320
-  _globals['_MISSINGIMAGE']._serialized_end=1423
-  _globals['_FINDMISSINGIMAGESREQUEST']._serialized_start=1425
-  _globals['_FINDMISSINGIMAGESREQUEST']._serialized_end=1499
-  _globals['_FINDMISSINGIMAGESRESPONSE']._serialized_start=1501
-  _globals['_FINDMISSINGIMAGESRESPONSE']._serialized_end=1602
-  _globals['_PREFETCHIMAGESREQUEST']._serialized_start=1604
-  _globals['_PREFETCHIMAGESREQUEST']._serialized_end=1675
-  _globals['_PREFETCHIMAGESRESPONSE']._serialized_start=1678
-  _globals['_PREFETCHIMAGESRESPONSE']._serialized_end=1812
-  _globals['_IMAGESERVICE']._serialized_start=1946
-  _globals['_IMAGESERVICE']._serialized_end=2771
+  _globals['_VERIFYFLEETIMAGEREQUEST']._serialized_start=1013
+  _globals['_VERIFYFLEETIMAGEREQUEST']._serialized_end=1057
+  _globals['_IMAGENODEFAILURE']._serialized_start=1059
+  _globals['_IMAGENODEFAILURE']._serialized_end=1108
+  _globals['_VERIFYFLEETIMAGERESPONSE']._serialized_start=1111
+  _globals['_VERIFYFLEETIMAGERESPONSE']._serialized_end=1301
+  _globals['_DELETEFLEETIMAGEREQUEST']._serialized_start=1303
+  _globals['_DELETEFLEETIMAGEREQUEST']._serialized_end=1380
+  _globals['_DELETEFLEETIMAGERESPONSE']._serialized_start=1382
+  _globals['_DELETEFLEETIMAGERESPONSE']._serialized_end=1450
+  _globals['_PRUNEFLEETIMAGESREQUEST']._serialized_start=1452
+  _globals['_PRUNEFLEETIMAGESREQUEST']._serialized_end=1514
+  _globals['_PRUNEFLEETIMAGESRESPONSE']._serialized_start=1516
+  _globals['_PRUNEFLEETIMAGESRESPONSE']._serialized_end=1608
+  _globals['_MISSINGIMAGE']._serialized_start=1610
+  _globals['_MISSINGIMAGE']._serialized_end=1713
+  _globals['_FINDMISSINGIMAGESREQUEST']._serialized_start=1715
+  _globals['_FINDMISSINGIMAGESREQUEST']._serialized_end=1789
+  _globals['_FINDMISSINGIMAGESRESPONSE']._serialized_start=1791
+  _globals['_FINDMISSINGIMAGESRESPONSE']._serialized_end=1892
+  _globals['_PREFETCHIMAGESREQUEST']._serialized_start=1894
+  _globals['_PREFETCHIMAGESREQUEST']._serialized_end=1965
+  _globals['_PREFETCHIMAGESRESPONSE']._serialized_start=1968
+  _globals['_PREFETCHIMAGESRESPONSE']._serialized_end=2102
+  _globals['_IMAGESERVICE']._serialized_start=2236
+  _globals['_IMAGESERVICE']._serialized_end=3166
 # @@protoc_insertion_point(module_scope)

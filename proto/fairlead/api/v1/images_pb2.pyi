@@ -375,6 +375,96 @@ class PutFleetImageResponse(_message.Message):
 Global___PutFleetImageResponse: _TypeAlias = PutFleetImageResponse  # noqa: Y015
 
 @_typing.final
+class VerifyFleetImageRequest(_message.Message):
+    """Request message for `ImageService.VerifyFleetImage`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REFERENCE_FIELD_NUMBER: _builtins.int
+    reference: _builtins.str
+    """The fully qualified image reference, such as `docker.io/library/shop:1.0`."""
+    def __init__(
+        self,
+        *,
+        reference: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["reference", b"reference"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VerifyFleetImageRequest: _TypeAlias = VerifyFleetImageRequest  # noqa: Y015
+
+@_typing.final
+class ImageNodeFailure(_message.Message):
+    """A node that has not confirmed an image."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """The name of the node, such as `web-1`."""
+    message: _builtins.str
+    """The reason for the failure."""
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageNodeFailure: _TypeAlias = ImageNodeFailure  # noqa: Y015
+
+@_typing.final
+class VerifyFleetImageResponse(_message.Message):
+    """Response message for `ImageService.VerifyFleetImage`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UNCONFIRMED_NODES_FIELD_NUMBER: _builtins.int
+    COPY_NODES_FIELD_NUMBER: _builtins.int
+    FAILED_COPIES_FIELD_NUMBER: _builtins.int
+    NODE_PLATFORMS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def unconfirmed_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageNodeFailure]:
+        """The nodes of clusters on which a new pod may still get another image under the reference, sorted by name."""
+
+    @_builtins.property
+    def copy_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes that store a copy of the image, sorted. Empty for the images of bundles."""
+
+    @_builtins.property
+    def failed_copies(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageNodeFailure]:
+        """The nodes that should store a copy of the image but do not, sorted by name."""
+
+    @_builtins.property
+    def node_platforms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The platforms of the fleet's nodes, such as `linux/amd64`, sorted."""
+
+    def __init__(
+        self,
+        *,
+        unconfirmed_nodes: _abc.Iterable[Global___ImageNodeFailure] | None = ...,
+        copy_nodes: _abc.Iterable[_builtins.str] | None = ...,
+        failed_copies: _abc.Iterable[Global___ImageNodeFailure] | None = ...,
+        node_platforms: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_nodes", b"copy_nodes", "failed_copies", b"failed_copies", "node_platforms", b"node_platforms", "unconfirmed_nodes", b"unconfirmed_nodes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VerifyFleetImageResponse: _TypeAlias = VerifyFleetImageResponse  # noqa: Y015
+
+@_typing.final
 class DeleteFleetImageRequest(_message.Message):
     """Request message for `ImageService.DeleteFleetImage`."""
 

@@ -55,6 +55,11 @@ class ImageServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.PutFleetImageRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.PutFleetImageResponse.FromString,
                 _registered_method=True)
+        self.VerifyFleetImage = channel.unary_unary(
+                '/fairlead.api.v1.ImageService/VerifyFleetImage',
+                request_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.VerifyFleetImageRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.VerifyFleetImageResponse.FromString,
+                _registered_method=True)
         self.DeleteFleetImage = channel.unary_unary(
                 '/fairlead.api.v1.ImageService/DeleteFleetImage',
                 request_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.DeleteFleetImageRequest.SerializeToString,
@@ -104,6 +109,13 @@ class ImageServiceServicer:
 
     def PutFleetImage(self, request, context):
         """Stores an image manifest under a reference. All blobs of the image must be uploaded first.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def VerifyFleetImage(self, request, context):
+        """Waits until new pods get the stored image, and until other nodes have a copy. Returns the nodes that have failed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -159,6 +171,11 @@ def add_ImageServiceServicer_to_server(servicer, server):
                     servicer.PutFleetImage,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.PutFleetImageRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.PutFleetImageResponse.SerializeToString,
+            ),
+            'VerifyFleetImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.VerifyFleetImage,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_images__pb2.VerifyFleetImageRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_images__pb2.VerifyFleetImageResponse.SerializeToString,
             ),
             'DeleteFleetImage': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteFleetImage,
@@ -290,6 +307,33 @@ class ImageService:
             '/fairlead.api.v1.ImageService/PutFleetImage',
             fairlead_dot_api_dot_v1_dot_images__pb2.PutFleetImageRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_images__pb2.PutFleetImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def VerifyFleetImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.ImageService/VerifyFleetImage',
+            fairlead_dot_api_dot_v1_dot_images__pb2.VerifyFleetImageRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_images__pb2.VerifyFleetImageResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -41,6 +41,8 @@ class ImageServiceStub:
     """Uploads a blob. Fails if the data does not match the declared size and digest."""
     PutFleetImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.PutFleetImageRequest, _images_pb2.PutFleetImageResponse]
     """Stores an image manifest under a reference. All blobs of the image must be uploaded first."""
+    VerifyFleetImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.VerifyFleetImageRequest, _images_pb2.VerifyFleetImageResponse]
+    """Waits until new pods get the stored image, and until other nodes have a copy. Returns the nodes that have failed."""
     DeleteFleetImage: _grpc.UnaryUnaryMultiCallable[_images_pb2.DeleteFleetImageRequest, _images_pb2.DeleteFleetImageResponse]
     """Deletes an image reference from the fleet registry, along with the blobs that no other image uses."""
     PruneFleetImages: _grpc.UnaryUnaryMultiCallable[_images_pb2.PruneFleetImagesRequest, _images_pb2.PruneFleetImagesResponse]
@@ -63,6 +65,8 @@ class ImageServiceAsyncStub(ImageServiceStub):
     """Uploads a blob. Fails if the data does not match the declared size and digest."""
     PutFleetImage: _aio.UnaryUnaryMultiCallable[_images_pb2.PutFleetImageRequest, _images_pb2.PutFleetImageResponse]  # type: ignore[assignment]
     """Stores an image manifest under a reference. All blobs of the image must be uploaded first."""
+    VerifyFleetImage: _aio.UnaryUnaryMultiCallable[_images_pb2.VerifyFleetImageRequest, _images_pb2.VerifyFleetImageResponse]  # type: ignore[assignment]
+    """Waits until new pods get the stored image, and until other nodes have a copy. Returns the nodes that have failed."""
     DeleteFleetImage: _aio.UnaryUnaryMultiCallable[_images_pb2.DeleteFleetImageRequest, _images_pb2.DeleteFleetImageResponse]  # type: ignore[assignment]
     """Deletes an image reference from the fleet registry, along with the blobs that no other image uses."""
     PruneFleetImages: _aio.UnaryUnaryMultiCallable[_images_pb2.PruneFleetImagesRequest, _images_pb2.PruneFleetImagesResponse]  # type: ignore[assignment]
@@ -106,6 +110,14 @@ class ImageServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_images_pb2.PutFleetImageResponse, _abc.Awaitable[_images_pb2.PutFleetImageResponse]]:
         """Stores an image manifest under a reference. All blobs of the image must be uploaded first."""
+
+    @_abc_1.abstractmethod
+    def VerifyFleetImage(
+        self,
+        request: _images_pb2.VerifyFleetImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_images_pb2.VerifyFleetImageResponse, _abc.Awaitable[_images_pb2.VerifyFleetImageResponse]]:
+        """Waits until new pods get the stored image, and until other nodes have a copy. Returns the nodes that have failed."""
 
     @_abc_1.abstractmethod
     def DeleteFleetImage(
