@@ -15,6 +15,7 @@ from fairlead_wire.kubernetes.annotations import LOADED_AT
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
 
 MAX_PODS_PER_CHECK = 50
+_UNREACHABLE = "unreachable"
 
 
 async def find_reload_problem(api: KubernetesApi, config_map: Mapping[str, Any]) -> str:
@@ -46,17 +47,19 @@ def _is_outdated(pod: Mapping[str, Any], config_map: str, target: str) -> bool:
 async def _reload(api: KubernetesApi, collection: str, pod: Mapping[str, Any], target: str) -> bool:
     """Annotate a pod, and return whether it needs no further check.
 
-    A pod that the API server cannot reach is not awaited, because a NetworkPolicy would then block every change. Its
-    kubelet still refreshes the volume.
+    A pod that the API server cannot reach twice is not awaited, because a NetworkPolicy would then block every change.
+    Its kubelet still refreshes the volume.
     """
     path = f"{collection}/{pod['metadata']['name']}"
     port, _, probe = target.partition("/")
-    is_done = True
+    value = target
     try:
         await api.send("GET", f"{path}:{port}/proxy/{probe}")
     except ApiFailure as failure:
-        is_done = failure.status != 404
-    # A new value for each attempt, because the kubelet can receive the pod's change before the ConfigMap's.
-    value = target if is_done else f"pending-{pod['metadata']['resourceVersion']}"
+        if failure.status in (404, 429):
+            # A new value for each attempt, because the kubelet can receive the pod's change before the ConfigMap's.
+            value = f"pending-{pod['metadata']['resourceVersion']}"
+        elif get_annotations(pod).get(LOADED_AT) != _UNREACHABLE:
+            value = _UNREACHABLE
     await unless_missing(api.patch(path, {"metadata": {"annotations": {LOADED_AT: value}}}))
-    return is_done
+    return value == target

@@ -176,7 +176,7 @@ def test_the_annotation_follows_app_protocol_and_respects_the_users_own(site):
         return live["metadata"].get("annotations", {}).get(SCHEME)
 
     assert [apply("grpc", team="a"), apply("grpc", "http"), apply("grpc", port=443)] == ["h2c", None, None]
-    assert apply("grpc", **{SCHEME: "https"}) == "https"
+    assert [apply("grpc", **{SCHEME: "h2c"}), apply("grpc", "http", **{SCHEME: "h2c"})] == ["h2c", "h2c"]
 
 
 def test_only_trusted_proxies_can_name_the_client(site):
@@ -241,6 +241,7 @@ def test_the_agent_waits_until_changed_middlewares_are_in_effect(site):
         assert site.fetch("office.test", source=CDN, forwarded_for=OFFICE).status == 403
         change(SETTINGS | {"redirectToHttps": True})
         assert site.fetch("app.test", "/cart")[:2] == (302, "https://app.test/cart")
+        assert site.fetch("old.test").location == "http://www.test/"
         assert site.fetch("app.test", "/.well-known/acme-challenge/token").status == 200
         assert site.fetch("app.test", source=CDN, **{"X-Forwarded-Proto": "https"}).status == 200
         change(SETTINGS)

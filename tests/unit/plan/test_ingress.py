@@ -7,8 +7,10 @@ import pytest
 
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan.desired.addons.ingress_annotations import find_unenforced_annotations
+from fairlead_controller.plan.desired.addons.ingress_paths import find_changed_routes
 from fairlead_controller.plan.desired.spec_images import list_revision_image_names
 from fairlead_controller.plan.impact import addons as impacts
+from fairlead_controller.plan.impact.network import list_ingress_notes
 from fairlead_controller.plan.validation.preflight.network import check_ports
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.controller.cluster_client import SPEC
@@ -16,6 +18,8 @@ from fairlead_testing.planner.ingresses import build_ingress
 from fairlead_testing.planner.preflight import build_case
 from fairlead_testing.planner.world import World, build_cluster, build_converged_world, build_node
 from fairlead_wire.errors import Invalid
+from fairlead_wire.images.addon_images import ADDON_IMAGES
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.inspection import Listener
 
 POOL = {"loadBalancer": {"addresses": ["172.30.0.200/30"]}}
@@ -84,6 +88,37 @@ def test_the_plan_for_the_new_edition_names_the_outage_and_the_changed_routes():
     [check] = impacts.plan_checks(old, new)
     found = [(impact.subject, impact.outage) for impact in check.find({"ingresses": ingresses})]
     assert found == [("ingress/shop/api", False), ("ingress/shop/won", True)]
+
+
+def test_the_plan_names_prefixes_that_lose_their_middlewares_or_take_over_another_site():
+    protected = build_ingress("blog/login", "web", path="/wp-login")
+    protected["metadata"]["annotations"] = {"traefik.ingress.kubernetes.io/router.middlewares": "allow-office@file"}
+    hostless = build_ingress("ops/admin", "web", path="/admin")
+    del hostless["spec"]["rules"][0]["host"]
+    long_host = build_ingress("wiki/root", "web", host=f"{'a' * 40}.test")
+    ingresses = [protected, hostless, build_ingress("shop/root", "web"), long_host]
+    _, *found = find_changed_routes({"ingresses": ingresses})
+    assert [(impact.kind, impact.subject) for impact in found] == [
+        ("ingress-unprotected", "ingress/blog/login"),
+        ("ingress-routing-changed", "ingress/shop/root"),
+    ]
+
+
+@pytest.mark.parametrize(("image", "is_outage"), [("traefik", True), ("ingress-gate", True), ("metrics-server", False)])
+def test_the_plan_names_the_outage_of_a_rebuilt_image(image, is_outage):
+    old = build_cluster(addons=HOST_PORTS)
+    new = replace(old, image_pins={ADDON_IMAGES[image].reference: {"linux/amd64": f"sha256:{'1' * 64}"}})
+    assert any(impact.outage for impact in impacts.list_impacts(old, new)) == is_outage
+
+
+@pytest.mark.parametrize(("capabilities", "has_note"), [((), True), (tuple(Capability), False)])
+def test_the_plan_notes_that_older_agents_do_not_wait_for_a_reload(capabilities, has_note):
+    old = build_cluster(addons=HOST_PORTS)
+    world = World((build_node(1, capabilities=capabilities),), old)
+    world.run()
+    world.apply(addons={"ingress": {"hostPorts": True, "redirectToHttps": True}})
+    assert any(list_ingress_notes(old, world.cluster, world.snapshot().fleet)) == has_note
+    assert not any(list_ingress_notes(old, old, world.snapshot().fleet))
 
 
 def test_an_older_revision_needs_no_image_for_the_gate():

@@ -72,6 +72,7 @@ from fairlead_wire.protocol.pod_runtimes import RUNTIME_COMPONENTS
 CHECK_INTERVAL_SECONDS = 10.0
 REPAIR_TIMEOUT_SECONDS = 30.0
 ATTEMPTS_BEFORE_CONDITION = 2
+PEER_LOOKUP_SECONDS = 2.0
 _log = logging.getLogger(__name__)
 
 
@@ -194,9 +195,11 @@ class PodNetworkRepair:
             for check in view.assignment.questions
             if check.port == CONNECTIVITY_CHECK_PORT and ip_address(check.host).version == state.version
         }
-        for node in list_unknown_peers(required, state, targets):
-            if self._has_lease is not None and await self._has_lease(node):
-                return [Fault(f"the route to the pods on {node}", RestartComponent(FLANNEL))]
+        with suppress(TimeoutError):  # An API server that hangs must not delay the other repairs.
+            async with asyncio.timeout(PEER_LOOKUP_SECONDS):
+                for node in list_unknown_peers(required, state, targets):
+                    if self._has_lease is not None and await self._has_lease(node):
+                        return [Fault(f"the route to the pods on {node}", RestartComponent(FLANNEL))]
         return []
 
     def _read_requirements(self, view: View, runtime: str) -> dict[Cidr, Requirements]:

@@ -30,6 +30,7 @@ from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.impact.network import (
     list_exclusion_notes,
     list_firewall_notes,
+    list_ingress_notes,
     list_leak_guard_notes,
     list_network_notes,
     list_zone_notes,
@@ -204,6 +205,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
         *list_firewall_notes(newest, candidate, state.fleet),
         *list_leak_guard_notes(newest, candidate, state.fleet),
         *list_exclusion_notes(newest, candidate),
+        *list_ingress_notes(newest, candidate, state.fleet),
         *list_zone_notes(newest, candidate),
     )
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet), *network_notes))

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.addons import get_enabled_addons
+from fairlead_controller.model.addons import INGRESS, get_enabled_addons
 from fairlead_controller.model.cluster_spec import Firewall, Network
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import ports
@@ -99,6 +100,19 @@ def list_exclusion_notes(previous: Cluster | None, cluster: Cluster) -> Iterator
         "Network: if one node's pods cannot reach other nodes for about a minute, its agent stops the node's ingress "
         "and deletes the pods that a controller recreates, with their emptyDir data. Older agents do not."
     )
+
+
+def list_ingress_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet) -> Iterator[str]:
+    """Yield a note if the ingress settings change, and older agents cannot wait until they are in effect."""
+    is_changed = previous is not None and previous.spec.spec.addons.ingress != cluster.spec.spec.addons.ingress
+    if not is_changed or cluster.edition < Edition.APPLICATION_UPTIME or INGRESS not in get_enabled_addons(cluster):
+        return
+    members = (fleet.get_node(claim.node_id) for claim in fleet.list_claims(cluster.name))
+    if outdated := [node.name for node in members if Capability.CONFIG_RELOADS not in node.facts.capabilities]:
+        yield (
+            "Ingress: allow lists, forward auth and redirects can take effect up to 90 seconds after this apply, "
+            f"because of older agents on {join_names(outdated)}. To avoid that, first run `fairlead agents upgrade`."
+        )
 
 
 def list_zone_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:

@@ -48,8 +48,11 @@ def block_api_servers(soak: Soak) -> None:
     finally:
         for node in soak.model.members:
             run_on_server(node, "nft delete table inet soak")
+    returned = time.monotonic()
     soak.wait_for_workload()
     soak.wait_until_ready()
+    # A wrong eviction would follow the controller manager's grace period and the pods' tolerations.
+    time.sleep(max(0, returned + API_OUTAGE_SECONDS - time.monotonic()))
     assert soak.list_pods(SITE) | soak.list_pods(STORE) == pods
 
 

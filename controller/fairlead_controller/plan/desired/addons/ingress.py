@@ -14,6 +14,7 @@ from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.addons.traefik_config import (
     CONFIG_DIRECTORY,
     CONFIG_FILE,
+    GATE,
     NAMESPACE,
     PING_PORT,
     PORTS,
@@ -41,7 +42,6 @@ from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
 GATEWAY_GROUP = "gateway.networking.k8s.io"
 GATEWAY_CRDS = "gateway-api"
-GATE = "ingress-gate"
 _READY = "traefik-ready"
 _INGRESS_PROBE, _GATEWAY_PROBE = "/ready/ingress", "/ready/gateway"
 """The paths that the gate waits for. Each redirects once Traefik has loaded that API's objects."""

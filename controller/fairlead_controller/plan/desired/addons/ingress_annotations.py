@@ -44,8 +44,9 @@ _IS_SERVED = (
     f"in ['', '{INGRESS_CLASS}']"
 )
 _SCHEME = "traefik.ingress.kubernetes.io/service.serversscheme"
+_ADDED_SCHEME = "fairlead.dev/added-serversscheme"
 _IS_H2C = (
-    "size(SERVICE.?spec.?ports.orValue([])) > 0 && SERVICE.spec.ports.all(p, "
+    "size(object.?spec.?ports.orValue([])) > 0 && object.spec.ports.all(p, "
     "p.?appProtocol.orValue('') == 'kubernetes.io/h2c' || (p.?appProtocol.orValue('') in ['grpc', 'h2c'] && "
     # Traefik connects to these ports with TLS.
     "p.?port.orValue(0) != 443 && !p.?name.orValue('').startsWith('https')))"
@@ -71,16 +72,19 @@ def build_policies() -> Iterator[Document]:
 def build_protocol_policy() -> Iterator[Document]:
     """Yield the admission policy that translates a Service's `appProtocol` for gRPC into Traefik's annotation.
 
-    The annotation applies to every port, so a Service with other protocols does not get it.
+    The annotation applies to every port, so a Service with other protocols does not get it. A second annotation
+    distinguishes it from the user's own.
     """
-    is_h2c, was_h2c = (_IS_H2C.replace("SERVICE", name) for name in ("object", "oldObject"))
-    needs_annotation = f"{is_h2c} && !('{_SCHEME}' in {_ANNOTATIONS})"
-    is_outdated = f"oldObject != null && {was_h2c} && !({is_h2c}) && {_ANNOTATIONS}[?'{_SCHEME}'].orValue('') == 'h2c'"
-    path = f"/metadata/annotations/{_SCHEME.replace('/', '~1')}"
+    needs_annotation = f"{_IS_H2C} && !('{_SCHEME}' in {_ANNOTATIONS})"
+    is_added = f"{_ANNOTATIONS}[?'{_ADDED_SCHEME}'].orValue('-') == {_ANNOTATIONS}[?'{_SCHEME}'].orValue('')"
+    is_outdated = f"!({_IS_H2C}) && {is_added}"
+    paths = [f"/metadata/annotations/{name.replace('/', '~1')}" for name in (_SCHEME, _ADDED_SCHEME)]
+    removals = ", ".join(f"JSONPatch{{op: 'remove', path: '{path}'}}" for path in paths)
+    additions = ", ".join(f"JSONPatch{{op: 'add', path: '{path}', value: 'h2c'}}" for path in paths)
+    annotations = f"{{'{_SCHEME}': 'h2c', '{_ADDED_SCHEME}': 'h2c'}}"
     patches = (
-        f"!({is_h2c}) ? [JSONPatch{{op: 'remove', path: '{path}'}}] : "
-        f"has(object.metadata.annotations) ? [JSONPatch{{op: 'add', path: '{path}', value: 'h2c'}}] : "
-        f"[JSONPatch{{op: 'add', path: '/metadata/annotations', value: {{'{_SCHEME}': 'h2c'}}}}]"
+        f"!({_IS_H2C}) ? [{removals}] : has(object.metadata.annotations) ? [{additions}] : "
+        f"[JSONPatch{{op: 'add', path: '/metadata/annotations', value: {annotations}}}]"
     )
     services = admission.build_match_constraints("services")
     return admission.build_patching_policy(

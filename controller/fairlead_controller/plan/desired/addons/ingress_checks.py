@@ -14,6 +14,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.addresses import ADDRESS_POOL_ADVICE, get_load_balancer_ranges
 from fairlead_controller.plan.desired.addons import ingress_annotations, ingress_paths
 from fairlead_controller.plan.desired.addons.traefik_config import (
+    GATE,
     NAMESPACE,
     PORTS,
     TRAEFIK,
@@ -113,10 +114,12 @@ def list_outages(old: Cluster, new: Cluster) -> Iterator[Impact]:
 
 def _describe_pod(cluster: Cluster) -> tuple[object, ...]:
     """Return the parts of a revision whose change replaces Traefik's pods."""
-    image = catalog.get_kubernetes_release(cluster.spec.spec.kubernetes, cluster.edition).get_image(TRAEFIK)
-    if cluster.edition >= Edition.APPLICATION_UPTIME:
-        return image, build_command(cluster)
-    return image, build_command(cluster), build_user_middlewares(cluster.spec.spec.addons.ingress or Ingress())
+    release = catalog.get_kubernetes_release(cluster.spec.spec.kubernetes, cluster.edition)
+    has_gate = cluster.edition >= Edition.APPLICATION_UPTIME
+    references = map(release.get_image, (TRAEFIK, GATE) if has_gate else (TRAEFIK,))
+    images = {reference: cluster.image_pins.get(reference) for reference in references}
+    fixed_middlewares = {} if has_gate else build_user_middlewares(cluster.spec.spec.addons.ingress or Ingress())
+    return images, build_command(cluster), fixed_middlewares
 
 
 def _list_host_port_changes(old: Cluster, new: Cluster) -> Iterator[Impact]:

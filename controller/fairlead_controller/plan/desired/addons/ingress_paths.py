@@ -1,8 +1,12 @@
-"""Finds the Ingress paths that behave differently once Traefik matches prefixes by whole path elements."""
+"""Finds the Ingress paths that behave differently once Traefik matches prefixes by whole path elements.
+
+A route's priority in Traefik is the length of its rule, and the rule of a strict prefix is longer.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice, product
 from typing import NamedTuple
 
 from fairlead_controller.model.impact import Impact, ImpactKind
@@ -12,54 +16,86 @@ from fairlead_wire.kubernetes.ingress_keys import is_served
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_list
 from fairlead_wire.protocol.acme import NAMESPACE as ACME_NAMESPACE
 
-_PRIORITY = "traefik.ingress.kubernetes.io/router.priority"
+_ROUTER = "traefik.ingress.kubernetes.io/router"
 _MAX_PATH_ELEMENTS = 32
+_MAX_SHARED_REQUESTS = 10_000
+"""Limits the combinations of hostnames with the paths of wildcard rules and rules without a host."""
 
 
-class _Path(NamedTuple):
+class _Route(NamedTuple):
     ingress: str
     host: str
     path: str
     is_exact: bool
+    annotations: Mapping[str, str]
+
+    @property
+    def is_changed(self) -> bool:
+        return not self.is_exact and bool(self.path.strip("/"))
+
+    def compute_priority(self, is_strict: bool) -> int:
+        if (explicit := self.annotations.get(f"{_ROUTER}.priority", "")).isdecimal() and int(explicit[:19]):
+            return int(explicit[:19])
+        prefix = self.path.removesuffix("/")
+        if is_strict and self.is_changed:
+            rule = f'(Path("{prefix}") || PathPrefix("{prefix}/"))'
+        else:
+            rule = f'{"Path" if self.is_exact else "PathPrefix"}("{self.path}")'
+        return len(f'Host("{self.host}") && {rule}' if self.host else rule)
 
 
 def find_changed_routes(objects: Objects) -> Iterator[Impact]:
-    """Yield one impact for all Ingresses with prefixes, and one for each Ingress that loses an exact path."""
-    paths = list(_list_paths(objects))
-    prefixes = {
-        (item.host, item.path.rstrip("/")): item for item in paths if not item.is_exact and item.path.strip("/")
-    }
-    if names := sorted({item.ingress for item in prefixes.values()}):
-        message = (
-            "Prefixes now match whole path elements, as Kubernetes specifies: /api matches /api/users, but no longer "
-            f"/apiary. Check the paths of these Ingresses: {join_names(names)}."
-        )
-        yield Impact(ImpactKind.INGRESS_ROUTING_CHANGED, f"ingress/{names[0]}", message)
-    prioritized = {format_name(ingress) for ingress in objects["ingresses"] if _PRIORITY in get_annotations(ingress)}
-    for exact in (item for item in paths if item.is_exact):
-        elements = exact.path.split("/")[:_MAX_PATH_ELEMENTS]
-        parents = ("/".join(elements[:count]) for count in range(2, len(elements) + 1))
-        winners = (prefixes.get((exact.host, parent)) for parent in parents if _takes_over(parent, exact.path))
-        if (winner := next(filter(None, winners), None)) and not prioritized & {exact.ingress, winner.ingress}:
+    """Yield one impact for all Ingresses with prefixes, and one for each path that loses middlewares or requests."""
+    routes = list(_list_routes(objects))
+    changed = [route for route in routes if route.is_changed]
+    if not changed:
+        return
+    names = sorted({route.ingress for route in changed})
+    message = (
+        "Prefixes now match whole path elements, as Kubernetes specifies: /api matches /api/users, but no longer "
+        f"/apiary. Check the paths of these Ingresses: {join_names(names)}."
+    )
+    yield Impact(ImpactKind.INGRESS_ROUTING_CHANGED, f"ingress/{names[0]}", message)
+    for route in changed:
+        if f"{_ROUTER}.middlewares" in route.annotations and not route.path.endswith("/"):
             message = (
-                f"Requests for {exact.host}{exact.path} will go to the prefix {winner.path} of Ingress "
-                f"{winner.ingress}, because Traefik prefers the longer rule. In Ingress {exact.ingress}, change that "
-                "path's pathType from Exact to Prefix."
+                f"The middlewares of Ingress {route.ingress} no longer apply to paths such as {route.path}.php. If "
+                "they restrict access to such a path, first add it to that Ingress."
             )
-            yield Impact(ImpactKind.INGRESS_ROUTING_CHANGED, f"ingress/{exact.ingress}", message, outage=True)
+            yield Impact(ImpactKind.INGRESS_UNPROTECTED, f"ingress/{route.ingress}", message)
+    yield from _find_moved_requests(routes)
 
 
-def _takes_over(prefix: str, exact: str) -> bool:
-    """Return whether a prefix outranks an exact path only with its strict rule. A rule's priority is its length."""
-    strict_rule = f'(Path("{prefix}") || PathPrefix("{prefix}/"))'
-    return len(f'PathPrefix("{prefix}")') < len(f'Path("{exact}")') <= len(strict_rule)
+def _find_moved_requests(routes: Sequence[_Route]) -> Iterator[Impact]:
+    index: dict[tuple[str, str], list[_Route]] = {}
+    for route in routes:
+        index.setdefault((route.host, route.path.removesuffix("/")), []).append(route)
+    hosts = sorted({route.host for route in routes})
+    shared_paths = sorted({route.path for route in routes if route.is_changed and route.host[:1] in ("", "*")})
+    requests = {(route.host, route.path) for route in routes}
+    requests.update(islice(product(hosts, shared_paths), _MAX_SHARED_REQUESTS))
+    for host, path in sorted(requests):
+        elements = path.split("/")[:_MAX_PATH_ELEMENTS]
+        parents = ["/".join(elements[:count]) for count in range(1, len(elements) + 1)]
+        keys = product(dict.fromkeys((host, f"*.{host.partition('.')[2]}", "")), parents)
+        matching = [route for key in keys for route in index.get(key, ()) if not route.is_exact or route.path == path]
+        before = max(matching, key=lambda route: route.compute_priority(is_strict=False), default=None)
+        after = max(matching, key=lambda route: route.compute_priority(is_strict=True), default=None)
+        if before and after and before != after:
+            message = (
+                f"Requests for {host}{path} will go to the prefix {after.path} of Ingress {after.ingress}, because "
+                f"Traefik prefers the longer rule. To keep them, add {path} to Ingress {before.ingress} with the "
+                "pathType Prefix."
+            )
+            yield Impact(ImpactKind.INGRESS_ROUTING_CHANGED, f"ingress/{before.ingress}", message, outage=True)
 
 
-def _list_paths(objects: Objects) -> Iterator[_Path]:
+def _list_routes(objects: Objects) -> Iterator[_Route]:
     for ingress in objects["ingresses"]:
         if not is_served(ingress) or ingress["metadata"]["namespace"] == ACME_NAMESPACE:
             continue
         for rule in get_list(ingress, "spec", "rules"):
             for item in get_list(rule, "http", "paths"):
                 is_exact = item.get("pathType") == "Exact"
-                yield _Path(format_name(ingress), rule.get("host") or "", item.get("path") or "", is_exact)
+                host = rule.get("host") or ""
+                yield _Route(format_name(ingress), host, item.get("path") or "/", is_exact, get_annotations(ingress))

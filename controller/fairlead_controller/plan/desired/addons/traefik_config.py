@@ -14,6 +14,7 @@ from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
 NAMESPACE = INGRESS_NAMESPACE
 TRAEFIK = "traefik"
+GATE = "ingress-gate"
 PORTS = {"web": 80, "websecure": 443}
 PING_PORT = 8080
 CONFIG_DIRECTORY, CONFIG_FILE = "/etc/middlewares", "middlewares.yaml"
@@ -119,11 +120,12 @@ def build_dynamic_config(settings: Ingress) -> tuple[Document, str]:
         name = f"redirect-{compute_digest(source.encode())[:16]}"  # Traefik reads dots in a name as nesting.
         redirect = {"regex": "^(https?)://[^/]+(.*)$", "replacement": f"${{1}}://{target}${{2}}", "permanent": True}
         middlewares[name] = {"redirectRegex": redirect}
-        routers[name] = _build_redirect_router(f"Host(`{source}`)", name, _REDIRECT_PRIORITY)
+        # This outranks the redirect to HTTPS, because the hostname may have no certificate.
+        routers[name] = _build_redirect_router(f"Host(`{source}`)", name, _REDIRECT_PRIORITY + 1)
     if settings.redirect_to_https:
         # Only a trusted proxy can set this header.
         rule = "!HeaderRegexp(`X-Forwarded-Proto`, `^(https|wss)$`)"
-        router = _build_redirect_router(rule, REDIRECT_MIDDLEWARE, _REDIRECT_PRIORITY + 1)
+        router = _build_redirect_router(rule, REDIRECT_MIDDLEWARE, _REDIRECT_PRIORITY)
         routers[REDIRECT_MIDDLEWARE] = {**router, "entryPoints": ["web"]}
     path = f"/loaded/{compute_digest(to_canonical_json([middlewares, routers]).encode())[:16]}"
     routers["loaded"] = {"entryPoints": [TRAEFIK], "rule": f"Path(`{path}`)", "service": "ping@internal"}
