@@ -72,6 +72,7 @@ from fairlead_agent.host.overload import OverloadMonitor, run_with_flexible_time
 from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url
 from fairlead_agent.host.pod_attachments import AttachmentReader
+from fairlead_agent.host.priorities import PriorityReconciler
 from fairlead_agent.host.reboot import HostRebooter, run_on_host
 from fairlead_agent.host.unused_files import UnusedFileCleaner
 from fairlead_agent.host.usage import UsageMeter
@@ -224,6 +225,7 @@ def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Wo
     """Return the tasks that run next to the main loop, by their names in the log."""
     get_state = agent.loop.get_persistent_state
     metrics_repair = ContainerMetricsRepair(agent.containerd.docker)
+    priorities = PriorityReconciler(agent.containerd.docker, _find_own_container_id())
     forwarding = ForwardingReconciler(HostPaths(config.host_root), get_assignment=lambda: get_state().assignment)
     return {
         "controller connection": partial(agent.connection.run, agent.loop),
@@ -248,6 +250,7 @@ def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Wo
         "terminated pod cleanup": partial(delete_shutdown_pods_forever, agent.apiserver, get_state),
         "containerd settings": partial(agent.containerd.keep_settings, get_state),
         "container metrics": partial(metrics_repair.run, get_state),
+        "process priorities": partial(priorities.run, get_state),
         "memory trimming": memory_trim.trim_memory_forever,
         "pod traffic forwarding": forwarding.run,
     }
