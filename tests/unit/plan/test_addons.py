@@ -215,15 +215,21 @@ def test_runtime_class_selects_nodes_that_have_runtime():
 
 
 @pytest.mark.parametrize(
-    ("gib", "cpus", "on_control_plane", "on_worker"),
+    ("edition", "gib", "cpus", "on_control_plane", "on_worker"),
     [
-        (1.9, 2, "400m 960Mi", "100m 448Mi"),
-        (15.6, 8, "700m 2304Mi", "160m 896Mi"),
-        (512, 96, "2000m 8192Mi", "500m 4096Mi"),
+        (Edition.LEAK_GUARD, 1.9, 2, "400m 960Mi", "100m 448Mi"),
+        (Edition.LEAK_GUARD, 15.6, 8, "700m 2304Mi", "160m 896Mi"),
+        (Edition.LEAK_GUARD, 512, 96, "2000m 8192Mi", "500m 4096Mi"),
+        (Edition.APPLICATION_UPTIME, 1.45, 2, "400m 960Mi", "100m 768Mi"),
+        (Edition.APPLICATION_UPTIME, 1700 / 1024, 2, "400m 1280Mi", "100m 768Mi"),
+        (Edition.APPLICATION_UPTIME, 3.8, 2, "400m 1664Mi", "100m 832Mi"),
+        (Edition.APPLICATION_UPTIME, 512, 96, "2000m 8704Mi", "500m 4416Mi"),
     ],
 )
-def test_reserved_resources_depend_on_node_size_and_role(gib, cpus, on_control_plane, on_worker):
-    world = create_world(*(build_node(n, memory_bytes=int(gib * 2**30), cpus=cpus) for n in (1, 2)))
+def test_reserved_resources_depend_on_node_size_and_role(edition, gib, cpus, on_control_plane, on_worker):
+    nodes = tuple(build_node(n, memory_bytes=int(gib * 2**30), cpus=cpus) for n in (1, 2))
+    world = World(nodes, replace(build_cluster(workers={}), born_with_addons=True, edition=edition))
+    world.run()
     files = [
         file for id in (CONTROL_PLANE_ID, WORKER_ID) for file in world.assignments[id].files if file.path == CONFIG_PATH
     ]
@@ -288,3 +294,16 @@ def test_plan_warns_that_new_reserves_can_stop_pods(was_enabled, is_enabled, exp
     old = build_cluster(addons={"reserves": was_enabled})
     new = build_cluster(addons={"reserves": is_enabled})
     assert [impact.kind for impact in list_impacts(old, new)] == expected
+
+
+@pytest.mark.parametrize(
+    ("old_edition", "reserved", "expected"),
+    [
+        (Edition.LEAK_GUARD, {"cpu": "1"}, [ImpactKind.PODS_EVICTED]),
+        (Edition.LEAK_GUARD, {"memory": "1Gi"}, []),
+        (Edition.APPLICATION_UPTIME, {"cpu": "1"}, []),
+    ],
+)
+def test_plan_warns_that_larger_reserves_can_stop_pods(old_edition, reserved, expected):
+    new = build_cluster(addons={"reserves": True}, components={"kubelet": {"config": {"kubeReserved": reserved}}})
+    assert [impact.kind for impact in list_impacts(replace(new, edition=old_edition), new)] == expected

@@ -51,6 +51,30 @@ def test_default_periods_never_make_the_users_settings_invalid(options):
     assert settings.keys() <= options.get("config", {}).keys()
 
 
+@pytest.mark.parametrize(
+    ("edition", "options", "expected"),
+    [
+        (Edition.LEAK_GUARD, {}, None),
+        (Edition.APPLICATION_UPTIME, {}, 3),
+        (Edition.APPLICATION_UPTIME, {"config": {"maxParallelImagePulls": 1}}, 1),
+        (Edition.APPLICATION_UPTIME, {"config": {"serializeImagePulls": True}}, None),
+        (Edition.APPLICATION_UPTIME, {"args": {"serialize-image-pulls": "true"}}, None),
+    ],
+)
+def test_parallel_pulls_never_make_the_users_settings_invalid(edition, options, expected):
+    world = create_world(replace(build_cluster(components={"kubelet": options}), edition=edition))
+    assert json.loads(read_file(world, kubelet.CONFIG_PATH)).get("maxParallelImagePulls") == expected
+
+
+@pytest.mark.parametrize(
+    ("edition", "gib", "expected"),
+    [(Edition.LEAK_GUARD, 4, []), (Edition.APPLICATION_UPTIME, 4, ["GOGC"]), (Edition.APPLICATION_UPTIME, 16, [])],
+)
+def test_api_server_trades_cpu_time_for_memory_only_on_a_small_server(edition, gib, expected):
+    world = create_world(replace(build_cluster(), edition=edition), memory_bytes=gib * 2**30)
+    assert [variable.name for variable in world.assignments["id-lab-1"].find_task("kube-apiserver").env] == expected
+
+
 def test_pods_leave_a_failed_node_sooner_from_their_edition_unless_the_user_sets_the_time():
     def list_tolerations(cluster):
         task = create_world(cluster).assignments["id-lab-1"].find_task("kube-apiserver")

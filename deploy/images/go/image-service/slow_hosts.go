@@ -14,7 +14,7 @@ const (
 	connectionFailed = "failed to do request" // containerd's text for a request without a response
 )
 
-// slowHosts remembers the registries that recently did not respond. The kubelet pulls one image at a time, so such a
+// slowHosts remembers the registries that recently did not respond. The kubelet pulls few images at a time, so such a
 // registry would delay every pod on the node.
 type slowHosts struct {
 	lock     sync.Mutex

@@ -8,9 +8,12 @@ from math import ceil
 from typing import Any
 
 from fairlead_controller.model import addons
+from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.context import NodeContext
 
@@ -36,33 +39,66 @@ class _ReserveFormula:
 
 _MEBIBYTES = {NodeRole.WORKER: _ReserveFormula(384, 32, 4096), NodeRole.CONTROL_PLANE: _ReserveFormula(768, 96, 8192)}
 _MILLICORES = {NodeRole.WORKER: _ReserveFormula(80, 10, 500), NodeRole.CONTROL_PLANE: _ReserveFormula(300, 50, 2000)}
+_EXTRA_MEBIBYTES = {NodeRole.WORKER: 320, NodeRole.CONTROL_PLANE: 512}
+"""Covers the components' code pages and the kernel. Without room for the code, a leaking pod stalls the whole server.
+
+Every control plane node also reserves the controller's memory. Otherwise, a takeover would restart the kubelet and stop
+pods, just when a server is missing.
+"""
+_MAX_MEBIBYTES_PER_GIB = 640
+"""Leaves room for the add-ons on the smallest supported servers."""
+_MIN_POD_MEBIBYTES = 256
 
 
 def build_reserve_config(node: NodeContext) -> dict[str, Any]:
-    """Return the kubelet's `kubeReserved` and `podPidsLimit` settings.
+    """Return the kubelet's `kubeReserved` and `podPidsLimit` settings."""
+    if addons.RESERVES not in node.cluster.addons:
+        return {}
+    memory = _compute_reserved_mebibytes(node)
+    cpu = _MILLICORES[node.role].compute(node.facts.cpus)
+    amounts = {"cpu": f"{cpu}m", "pid": str(RESERVED_PIDS), **({"memory": f"{memory}Mi"} if memory else {})}
+    return {"kubeReserved": amounts, "podPidsLimit": POD_PIDS_LIMIT}
+
+
+def _compute_reserved_mebibytes(node: NodeContext) -> int:
+    """Return the memory to reserve, or 0 if the kubelet would not start because too little remains.
 
     Memory is rounded up to whole GiB. Each kernel reports a slightly different size, which must not replace the
     kubelet.
     """
-    if addons.RESERVES not in node.cluster.addons:
-        return {}
-    memory = _MEBIBYTES[node.role].compute(ceil(node.facts.memory_bytes / 2**30))
-    cpu = _MILLICORES[node.role].compute(node.facts.cpus)
-    # the kubelet does not start if too little memory remains
-    fits = memory * 2**20 < node.facts.memory_bytes * 2 / 3
-    amounts = {"cpu": f"{cpu}m", "pid": str(RESERVED_PIDS), **({"memory": f"{memory}Mi"} if fits else {})}
-    return {"kubeReserved": amounts, "podPidsLimit": POD_PIDS_LIMIT}
+    total = node.facts.memory_bytes / 2**20
+    gibibytes = ceil(total / 1024)
+    basic = _MEBIBYTES[node.role].compute(gibibytes)
+    full = min(basic + _EXTRA_MEBIBYTES[node.role], _MAX_MEBIBYTES_PER_GIB * gibibytes)
+    if node.edition >= Edition.APPLICATION_UPTIME and total - full >= _MIN_POD_MEBIBYTES:
+        return full
+    return basic if basic < total * 2 / 3 else 0
 
 
 def _list_stopped_pods(old: Cluster, new: Cluster) -> Iterator[Impact]:
-    """Yield a warning if a running cluster gets the reserves. A restarted kubelet admits each running pod again."""
-    if addons.RESERVES in addons.get_enabled_addons(new) - addons.get_enabled_addons(old):
-        message = (
-            "The reserves add-on reduces each node's allocatable CPU and memory. The kubelets stop the pods that no "
-            "longer fit, regardless of PodDisruptionBudgets. Check the free capacity with `kubectl describe nodes` "
-            "first."
+    """Yield a warning if a running cluster's reserves grow. A restarted kubelet admits each running pod again."""
+    if addons.RESERVES not in addons.get_enabled_addons(new):
+        return
+    if addons.RESERVES not in addons.get_enabled_addons(old):
+        change = "The reserves add-on reduces each node's allocatable CPU and memory."
+    elif old.edition < Edition.APPLICATION_UPTIME <= new.edition and not _has_own_memory_reserve(new):
+        change = (
+            f"Larger reserves reduce the allocatable memory by up to {_EXTRA_MEBIBYTES[NodeRole.CONTROL_PLANE]} MiB on "
+            f"control plane nodes and {_EXTRA_MEBIBYTES[NodeRole.WORKER]} MiB on workers, unless you set "
+            "`kubeReserved.memory` for the kubelet."
         )
-        yield Impact(ImpactKind.PODS_EVICTED, f"cluster/{new.name}", message)
+    else:
+        return
+    message = (
+        f"{change} The kubelets stop the pods that no longer fit, regardless of PodDisruptionBudgets. Check the free "
+        "capacity with `kubectl describe nodes` first."
+    )
+    yield Impact(ImpactKind.PODS_EVICTED, f"cluster/{new.name}", message)
+
+
+def _has_own_memory_reserve(cluster: Cluster) -> bool:
+    reserved = cluster.spec.spec.components.get(KUBELET, ComponentOptions()).config.get("kubeReserved")
+    return isinstance(reserved, dict) and "memory" in reserved
 
 
 DEFINITION = AddonDefinition(

@@ -49,6 +49,12 @@ each replacement.
 """
 TOLERATION_SECONDS = 30
 """How long a pod stays on a failed node before it is replaced. Kubernetes' default is 300 seconds."""
+SMALL_SERVER_BYTES = 8 << 30
+SMALL_SERVER_GOGC = 50
+"""Lets the heap grow by half between garbage collections, instead of doubling.
+
+Its cost stays proportional to the load. With GOMEMLIMIT, a cluster that outgrows the limit would collect constantly.
+"""
 SIGNING_KEY = f"{paths.SERVICE_ACCOUNT}/sa.key"
 VERIFYING_KEY = f"{paths.SERVICE_ACCOUNT}/sa.pub"
 NODE_RESTRICTION = "NodeRestriction"
@@ -77,7 +83,7 @@ def build(node: NodeContext) -> ComponentSpec:
         node.get_image(APISERVER),
         entrypoint=("/usr/local/bin/kube-apiserver",),
         args=render_flags(flags, overrides),
-        env=_build_proxy_variables(node),
+        env=(*_build_proxy_variables(node), *_build_memory_variables(node)),
         mounts=(
             *mount_read_only(*directories, paths.SERVICE_ACCOUNT, paths.CA_DIRECTORY),
             *map(mount_writable, log_directories),
@@ -130,6 +136,13 @@ def _build_proxy_variables(node: NodeContext) -> tuple[Variable, ...]:
     bypassed = (*spec.proxy.no_proxy, "::/0") if spec.network.is_dual_stack else spec.proxy.no_proxy
     proxy = ProxySettings(spec.proxy.url, no_proxy=build_no_proxy(bypassed, spec.network.domain))
     return tuple(Variable(name, value) for name, value in build_proxy_environment(proxy).items())
+
+
+def _build_memory_variables(node: NodeContext) -> tuple[Variable, ...]:
+    """Return the environment that saves memory on a small server. A large cluster needs the CPU time more."""
+    if node.edition < Edition.APPLICATION_UPTIME or not 0 < node.facts.memory_bytes <= SMALL_SERVER_BYTES:
+        return ()
+    return (Variable("GOGC", str(SMALL_SERVER_GOGC)),)
 
 
 def _get_issuer_url(node: NodeContext) -> str:

@@ -59,6 +59,8 @@ A dynamically linked binary, such as upstream's, loads the host's glibc.
 START_TIMEOUT_SECONDS = 300
 """The kubelet is healthy once its Node is Ready. That needs all other components, which may still be pulling images."""
 DEFAULT_MAX_PODS = 110
+MAX_PARALLEL_PULLS = 3
+"""By default, one slow image delays all other pods of the node. Unlimited pulls would keep etcd's disk busy."""
 CHAINS = ("KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-KUBELET-CANARY")
 """With flannel, the footprint of kube-proxy covers these."""
 
@@ -68,7 +70,11 @@ def build(node: NodeContext) -> ComponentSpec:
     kubeconfig_file = kubeconfig.build_kubeconfig(KUBELET, node)
     options = merge_kubelet_options(node.cluster.spec.spec, node.pool)
     drop_ins = _build_drop_ins(node, options)
-    defaults = {**_build_default_config(node), **build_shutdown_config(node.edition, options)}
+    defaults = {
+        **_build_default_config(node),
+        **build_shutdown_config(node.edition, options),
+        **_build_pull_config(node, options),
+    }
     content = deep_merge(defaults, options.config) | ({} if drop_ins else _build_taint_config(node))
     flags = _build_default_flags(node) | ({"config-dir": DROP_IN_DIR} if drop_ins else {})
     configuration = FileSpec.from_content(CONFIG_PATH, render_config(content))
@@ -191,6 +197,14 @@ def _build_default_config(node: NodeContext) -> dict[str, Any]:
         **_build_cgroup_config(node),
         **build_cipher_config(node),
     }
+
+
+def _build_pull_config(node: NodeContext, options: ComponentOptions) -> dict[str, Any]:
+    """Enable parallel image pulls, unless the user decides on serial pulls, with which the kubelet rejects a limit."""
+    has_flag = bool({"serialize-image-pulls", "serialize_image_pulls"} & options.args.keys())
+    if node.edition < Edition.APPLICATION_UPTIME or has_flag or "serializeImagePulls" in options.config:
+        return {}
+    return {"maxParallelImagePulls": MAX_PARALLEL_PULLS}
 
 
 def _build_streaming_config(node: NodeContext) -> dict[str, Any]:
