@@ -34,6 +34,7 @@ from benchmarks import (
     recovery,
     rotations,
     runtimes,
+    single_server,
     takeover,
     upgrades,
     uptime,
@@ -74,6 +75,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "first-install": first_install.measure_install,
     "takeover": takeover.measure,
     "runtimes": runtimes.measure,
+    "single-server": single_server.measure,
 }
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "first-run-upstream": first_run.measure_with_upstream,

@@ -42,7 +42,8 @@ class Measurement:
 
     @property
     def limit(self) -> str:
-        return f"≤ {self.budget:.3g} {self.unit}".rstrip() if self.has_budget else NONE
+        budget = f"{self.budget:.3g}" if self.budget < 100 else f"{self.budget:.0f}"
+        return f"≤ {budget} {self.unit}".rstrip() if self.has_budget else NONE
 
     @property
     def amount(self) -> str:
