@@ -1,18 +1,21 @@
 """Stores the pushed images in the node's seed, which serves them while the controller is down.
 
 The seed is a pull-through cache, so the agent requests each missing blob from it and discards the response. An image
-counts as stored only if its files are on disk. Requests for the same image can overlap, because the seed downloads
-each blob once.
+counts as stored only if its files are on disk.
+
+Requests can overlap, so each manifest and each blob has a lock. Without the locks, two requests would free space for
+the same image, and the seed would not save a blob that it is already downloading for another repository.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
+from weakref import WeakValueDictionary
 
 import urllib3
 
@@ -44,6 +47,7 @@ class PushedImageKeeper:
     wait_for_seed: Callable[[], Awaitable[Endpoint]]
     find_storage: Callable[[], Awaitable[SeedStorage | None]]
     clock: Callable[[], float]
+    _locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary, init=False)
 
     async def keep(self, request: images_pb2.KeepImages) -> images_pb2.KeptImages:
         """Store as many of the images as possible. Raises HostFailure or RuntimeFailure if the seed is not usable."""
@@ -52,10 +56,13 @@ class PushedImageKeeper:
         if storage is None:
             raise HostFailure(f"the Docker volume {NAME} does not exist")
         result = images_pb2.KeptImages()
+        order = list(request.eviction_order)
         with closing(HttpPools()) as pools:
             for image in request.images:
+                older_digests = order[: order.index(image.digest)] if image.digest in order else []
                 try:
-                    await _store_image(image, storage, partial(_download, pools, endpoint))
+                    async with self._get_lock(image.digest):
+                        await self._store_image(image, older_digests, storage, partial(_download, pools, endpoint))
                     result.digests.append(image.digest)
                 except (HostFailure, Invalid, OSError) as failure:
                     result.failure = result.failure or f"Cannot store {image.reference}: {str(failure).rstrip('.')}."
@@ -65,28 +72,36 @@ class PushedImageKeeper:
             await asyncio.to_thread(storage.delete_unused, needed, self.clock() - UNUSED_RETENTION_SECONDS)
         return result
 
+    def _get_lock(self, digest: str) -> asyncio.Lock:
+        return self._locks.setdefault(digest, asyncio.Lock())
 
-async def _store_image(
-    image: images_pb2.FleetImage, storage: SeedStorage, download: Callable[[str], Awaitable[None]]
-) -> None:
-    """Make the seed download the missing parts of an image. Raises HostFailure, Invalid or OSError."""
-    repository = parse_image_name(image.reference).repository
-    if not await asyncio.to_thread(storage.has_manifest, repository, image.digest):
-        await download(f"/v2/{repository}/manifests/{image.digest}")
-        await _wait_for_file(partial(storage.has_manifest, repository, image.digest))
+    async def _store_image(
+        self,
+        image: images_pb2.FleetImage,
+        older_digests: Sequence[str],
+        storage: SeedStorage,
+        download: Callable[[str], Awaitable[None]],
+    ) -> None:
+        """Make the seed download the missing parts of an image. Raises HostFailure, Invalid or OSError."""
+        repository = parse_image_name(image.reference).repository
+        if not await asyncio.to_thread(storage.has_manifest, repository, image.digest):
+            await download(f"/v2/{repository}/manifests/{image.digest}")
+            await _wait_for_file(partial(storage.has_manifest, repository, image.digest))
 
-    def list_missing_blobs() -> dict[str, int]:
-        sizes = storage.read_blob_sizes(image.digest)
-        return {digest: size for digest, size in sizes.items() if not storage.has_blob(repository, digest, size)}
+        def list_missing_blobs() -> dict[str, int]:
+            sizes = storage.read_blob_sizes(image.digest)
+            return {digest: size for digest, size in sizes.items() if not storage.has_blob(repository, digest, size)}
 
-    missing = await asyncio.to_thread(list_missing_blobs)
-    if missing and storage.measure_used_fraction(sum(missing.values())) >= MAX_SPARE_IMAGE_DISK_USAGE:
-        raise HostFailure(
-            f"Docker's disk would be over {MAX_SPARE_IMAGE_DISK_USAGE:.0%} full (see `docker system df` on the node)"
-        )
-    for digest, size in missing.items():
-        await download(f"/v2/{repository}/blobs/{digest}")
-        await _wait_for_file(partial(storage.has_blob, repository, digest, size))
+        missing = await asyncio.to_thread(list_missing_blobs)
+        if missing and not await asyncio.to_thread(storage.make_room, sum(missing.values()), older_digests):
+            raise HostFailure(
+                f"Docker's disk would be over {MAX_SPARE_IMAGE_DISK_USAGE:.0%} full "
+                "(see `docker system df` on the node)"
+            )
+        for digest, size in missing.items():
+            async with self._get_lock(digest):
+                await download(f"/v2/{repository}/blobs/{digest}")
+                await _wait_for_file(partial(storage.has_blob, repository, digest, size))
 
 
 async def _wait_for_file(is_stored: Callable[[], bool]) -> None:

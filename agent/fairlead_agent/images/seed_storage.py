@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -13,7 +14,8 @@ from fairlead_agent.images.seed import SeedEngine
 from fairlead_agent.images.seed_container import VOLUME
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest
-from fairlead_wire.images.layout import ALGORITHM, DATA, LINK, StorageLayout, is_digest
+from fairlead_wire.images.layout import ALGORITHM, DATA, LINK, MANIFESTS, StorageLayout, is_digest
+from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
 
 
 @dataclass(frozen=True)
@@ -44,6 +46,30 @@ class SeedStorage:
         """Return the used fraction of the volume's disk after a download of this size."""
         usage = shutil.disk_usage(self.layout.root)
         return 1 - (usage.free - added_bytes) / usage.total
+
+    def make_room(self, size: int, older_digests: Iterable[str]) -> bool:
+        """Return whether a download of this size may start, after deleting as few of the older images as necessary.
+
+        Pods' images can keep a disk over the limit permanently, so freeing the size of the download is also enough.
+        Nothing is deleted if the download still could not start.
+        """
+        if self.measure_used_fraction(size) < MAX_SPARE_IMAGE_DISK_USAGE:
+            return True
+        revisions = self.layout.repositories_dir.rglob(f"{MANIFESTS}/revisions/{ALGORITHM}/*")
+        manifests = {digest: self.read_blob_sizes(digest) for digest in (f"{ALGORITHM}:{p.name}" for p in revisions)}
+        use_counts = Counter(blob for blobs in manifests.values() for blob in blobs)
+        unused = []
+        for manifest in older_digests:
+            for blob, blob_size in manifests.pop(manifest, {}).items():
+                use_counts[blob] -= 1
+                if not use_counts[blob] and self.layout.get_blob_path(blob).is_file():
+                    unused.append(self.layout.get_blob_path(blob))
+                    size -= blob_size
+            if size <= 0 or self.measure_used_fraction(size) < MAX_SPARE_IMAGE_DISK_USAGE:
+                for path in unused:
+                    shutil.rmtree(path.parent, ignore_errors=True)
+                return True
+        return False
 
     def delete_unused(self, manifest_digests: Iterable[str], before: float) -> None:
         """Delete the blobs and links that none of these images needs, and that were written before a Unix time."""

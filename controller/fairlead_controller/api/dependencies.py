@@ -93,6 +93,8 @@ class ApiDependencies:
     loop_lag: LoopLagMonitor = field(default_factory=LoopLagMonitor)
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus
+    back_up_to_nodes: Callable[[], Awaitable[str]] | None = None
+    """Waits until a holder has a backup of the current database, and returns the failure or an empty string."""
     join_findings: JoinFindings = field(default_factory=JoinFindings)
     supervisor: Supervisor = field(default_factory=create_supervisor)
     """Restarts the controller's background tasks, and lists those that keep failing."""
@@ -125,7 +127,9 @@ class ApiDependencies:
     @cached_property
     def pushed_copies(self) -> PushedImageCopies:
         """The background worker that keeps copies of the pushed images on other nodes."""
-        return PushedImageCopies(self.clock, self.instructions, self.images, lambda: self.holder_images.holders)
+        return PushedImageCopies(
+            self.store, self.clock, self.instructions, self.images, lambda: self.holder_images.holders
+        )
 
     @cached_property
     def authorizer(self) -> Authorizer:

@@ -176,9 +176,14 @@ class SeedRegistry:
 
         Nodes with identical sources share one message.
         """
-        registries, proxy = await self._store.read(
-            lambda repositories: (repositories.registries.all(), repositories.registries.get_node_proxy())
+        registries, proxy, fleet = await self._store.read(
+            lambda repositories: (
+                repositories.registries.all(),
+                repositories.registries.get_node_proxy(),
+                repositories.fleets.get(),
+            )
         )
+        is_unconfirmed = fleet is not None and fleet.restored_at > 0
         messages: dict[tuple[object, ...], images_pb2.ImageSources] = {}
 
         def get_message(node: Node) -> images_pb2.ImageSources:
@@ -188,7 +193,7 @@ class SeedRegistry:
             seeding_id = node.id if self.is_seed(node) or node.id in self._holder_seeds else ""
             key = seed, seeding_id, self._is_reachable(node.id), node.platform, addresses, spares
             if key not in messages:
-                seeding = self._build_seeding(node)
+                seeding = self._build_seeding(node, is_unconfirmed)
                 messages[key] = build_image_sources(
                     self._images, node.platform, registries, seed.at, seeding, addresses
                 )
@@ -211,15 +216,19 @@ class SeedRegistry:
             return (self._images.registry,)
         return self.registry_addresses.list_registries(node.id, self._images.registry)
 
-    def _build_seeding(self, node: Node) -> images_pb2.Seeding | None:
-        """Return the message that starts or stops a node's seed, or None to change nothing."""
+    def _build_seeding(self, node: Node, is_unconfirmed: bool) -> images_pb2.Seeding | None:
+        """Return the message that starts or stops a node's seed, or None to change nothing.
+
+        No seed is removed during an unconfirmed restore, whose database may not list the pushed images.
+        """
         if not self._images.registry or not self._is_reachable(node.id):
             return None
         if self._spare_images is None and _has_pushed_image(self._images.expected.tags):
             return None  # any node can still turn out to be a holder
         if not self.is_seed(node):
             # A former holder, such as the node that has taken over, can have the only copy of a lost image.
-            return None if _has_pushed_image(self._images.lost.keys() & self._images.expected.tags) else _NO_SEEDING
+            has_lost_image = _has_pushed_image(self._images.lost.keys() & self._images.expected.tags)
+            return None if has_lost_image or is_unconfirmed else _NO_SEEDING
         return images_pb2.Seeding(
             wanted=True,
             image=_choose_seed_image(self._images.expected, node.platform),

@@ -71,15 +71,22 @@ class HolderImages:
         self._instructions = instructions
         self._images = images
         self.holders: Sequence[Node] = ()
+        self._announce: Announce | None = None
         self._checked_at = 0.0
         self._read_seconds = 0.0
         self._missing_since: dict[str, float] = {}
 
     async def run(self, announce: Announce) -> None:
         """Keep the lists current until canceled. `announce` receives the references by node ID."""
+        self._announce = announce
         while True:
             await asyncio.sleep(max(INTERVAL_SECONDS, PAUSE_FACTOR * self._read_seconds))
             await self.refresh(announce)
+
+    async def choose_missing_holders(self) -> None:
+        """Choose the holders early if there are none, as in the first seconds after a start. Raises `FairleadError`."""
+        if self._announce is not None and not self.holders:
+            await self.refresh(self._announce)
 
     async def refresh(self, announce: Announce) -> None:
         """Announce the current lists, and check the holders if that is due. Raises `FairleadError`."""

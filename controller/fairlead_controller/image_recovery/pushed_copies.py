@@ -3,6 +3,8 @@
 Each round sends every holder the whole list. The agent compares the list with its disk, so a restart or a deleted file
 needs no special case. A round runs when the images or the holders have changed, and otherwise once a minute. A push
 does not wait for the round, which can be busy with older images, and requests its own copies.
+
+Holders delete no copy while a restore is unconfirmed, because the restored database may not list the newest images.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from fairlead.agent.v1 import images_pb2, session_pb2
 from fairlead_controller.model.fleet_image import FleetImage, TaggedImages, UncopiedImages
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import is_pushed_image
+from fairlead_controller.store.port import Store
 from fairlead_controller.wiring.ports import Clock, FleetImages, Instructions
 from fairlead_wire.errors import FairleadError
 
@@ -35,8 +38,14 @@ class PushedImageCopies:
     """The background worker that keeps a copy of each pushed image on the nodes that `get_holders()` returns."""
 
     def __init__(
-        self, clock: Clock, instructions: Instructions, images: FleetImages, get_holders: Callable[[], Sequence[Node]]
+        self,
+        store: Store,
+        clock: Clock,
+        instructions: Instructions,
+        images: FleetImages,
+        get_holders: Callable[[], Sequence[Node]],
     ) -> None:
+        self._store = store
         self._clock = clock
         self._instructions = instructions
         self._images = images
@@ -84,8 +93,17 @@ class PushedImageCopies:
     def _get_inputs(self) -> tuple[object, ...]:
         return self._images.expected, {node.id for node in self._get_holders()}
 
+    def _list_eviction_order(self) -> list[str]:
+        """Return the digests of the pushed images, oldest first. Lost images are omitted to protect their copies."""
+        newest_first = dict.fromkeys(image.digest for image in list_pushed_images(self._images.inventory.tags))
+        return list(reversed(newest_first))
+
     async def _copy_to(self, node: Node, images: Sequence[FleetImage], is_complete: bool) -> str:
-        request = images_pb2.KeepImages(is_complete=is_complete)
+        request = images_pb2.KeepImages()
+        fleet = await self._store.read(lambda repositories: repositories.fleets.get())
+        if fleet is not None and not fleet.restored_at:
+            request.is_complete = is_complete
+            request.eviction_order.extend(self._list_eviction_order())
         for image in images:
             request.images.add(reference=image.reference, digest=image.digest)
         copied = self._digests.setdefault(node.id, set())

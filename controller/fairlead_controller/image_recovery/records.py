@@ -10,12 +10,12 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.wiring.ports import FleetImages
 
 
-async def record_images_forever(images: StoredImages, store: Store, changed: asyncio.Event) -> None:
+async def record_images_forever(images: FleetImages, store: Store, changed: asyncio.Event) -> None:
     """Update the database now and whenever `changed` is set, until canceled."""
     while True:
         changed.clear()
@@ -23,7 +23,7 @@ async def record_images_forever(images: StoredImages, store: Store, changed: asy
         await changed.wait()
 
 
-async def record_images(images: StoredImages, store: Store) -> None:
+async def record_images(images: FleetImages, store: Store) -> None:
     """Store the differences between the expected images and the database's. Raises `FairleadError`."""
     recorded = await store.read(lambda repositories: repositories.image_records.all())
     expected = images.expected.stored

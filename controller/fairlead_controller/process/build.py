@@ -66,6 +66,7 @@ def build_subsystems(
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None,
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus,
     supervisor: Supervisor | None = None,
+    back_up_to_nodes: Callable[[], Awaitable[str]] | None = None,
 ) -> Subsystems:
     """Create and connect the agent dispatch, the reconciler, the backups, the API dependencies and the dashboard.
 
@@ -118,6 +119,7 @@ def build_subsystems(
         require_lease=require_lease,
         get_bucket=get_bucket,
         get_node_backups=get_node_backups,
+        back_up_to_nodes=back_up_to_nodes,
         supervisor=supervisor,
     )
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -33,6 +34,7 @@ class FakeSeed:
         self.address = address
         self.paths: list[str] = []
         self.ahead = 0.0
+        self.on_request: Callable[[str], object] = lambda path: None
         self.keeper = PushedImageKeeper(
             ImageSourcesCache(), self._get_endpoint, self.find_storage, lambda: time.time() + self.ahead
         )
@@ -67,6 +69,7 @@ class FakeSeed:
     def _serve(self, handler: BaseHTTPRequestHandler) -> None:
         """Send a blob, and store it only afterward, as the registry does."""
         self.paths.append(handler.path)
+        self.on_request(handler.path)
         repository, kind, digest = handler.path.removeprefix("/v2/").rsplit("/", 2)
         if not self._upstream.get_blob_path(digest).exists():
             handler.send_error(404)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import threading
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, closing
-from dataclasses import dataclass, field
+from contextlib import AsyncExitStack, closing, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -20,6 +21,7 @@ from fairlead_agent.images.export import ImageExporter
 from fairlead_agent.images.pushed_images import UNUSED_RETENTION_SECONDS
 from fairlead_controller.api.actions.verify_image import verify_image
 from fairlead_controller.dispatch.session import Session
+from fairlead_controller.image_recovery import holder_images
 from fairlead_controller.image_recovery.holder_images import CONTROLLER_IMAGE
 from fairlead_controller.image_recovery.pushed_copies import GRACE_SECONDS
 from fairlead_controller.image_recovery.records import record_images
@@ -89,6 +91,20 @@ class Fleet:
         await record_images(images, self.server.store)
         shutil.rmtree(images.directory)
         await images.open(self.server.store.now(lambda repositories: repositories.image_records.all()))
+
+    def set_restored_at(self, restored_at: float) -> None:
+        store = self.server.store
+        fleet = store.now(lambda repositories: repositories.fleets.get())
+        store.now(lambda repositories: repositories.fleets.put(replace(fleet, restored_at=restored_at)))
+
+    def has_copy(self, reference: str, image: SmallImage) -> bool:
+        """Return whether the first holder has all blobs of an image."""
+        layout = self.seeds[0].storage.layout
+        repository = reference.rpartition(":")[0]
+        return all(
+            layout.get_blob_path(digest).exists() and layout.get_layer_link(repository, digest).exists()
+            for digest in image.blobs
+        )
 
     async def list_warnings(self) -> list[Any]:
         await self.server.deps.pushed_copies.refresh()
@@ -222,3 +238,83 @@ async def test_status_warns_until_one_holder_has_space_for_a_copy(fleet: Fleet) 
     }
     markers[0].unlink()
     assert await fleet.list_warnings() == []
+
+
+@pytest.mark.parametrize("is_oldest_lost", [False, True])
+async def test_new_image_replaces_the_oldest_copy_on_a_full_disk(fleet: Fleet, is_oldest_lost: bool) -> None:
+    images = {f"docker.io/library/shop:{n}": build_small_image(b"base", b"layer %d" % n) for n in range(3)}
+    oldest, middle, newest = images.items()
+    await fleet.push(*oldest)
+    if is_oldest_lost:
+        await fleet.lose_images()
+    fleet.server.ahead += 1
+    await fleet.push(*middle)
+    (fleet.seeds[0].storage.layout.root / "full").touch()
+    fleet.server.ahead += 1
+
+    assert list((await fleet.push(*newest)).copy_nodes) == HOLDERS
+    await fleet.server.deps.pushed_copies.refresh()
+    assert [fleet.has_copy(*item) for item in images.items()] == [is_oldest_lost, not is_oldest_lost, True]
+
+
+async def test_image_that_cannot_fit_replaces_no_copy(fleet: Fleet) -> None:
+    await fleet.push(SHOP, FIRST)
+    (fleet.seeds[0].storage.layout.root / "full").touch()
+    fleet.server.ahead += 1
+    result = await fleet.push(BLOG, build_small_image(bytes(100_000)))
+    assert (list(result.copy_nodes), fleet.has_copy(SHOP, FIRST)) == (["node-2"], True)
+
+
+async def test_unconfirmed_restore_deletes_no_copy_of_an_image_that_it_does_not_list(fleet: Fleet) -> None:
+    seeds, copies = fleet.server.dispatch.sessions.seeds, fleet.server.deps.pushed_copies
+    await fleet.push(SHOP, FIRST)
+    await fleet.push(BLOG, SECOND)
+    fleet.seeds[0].ahead = UNUSED_RETENTION_SECONDS + 1
+    fleet.set_restored_at(1.0)
+
+    await fleet.server.images.delete(ImageDeletion(BLOG))
+    await copies.refresh()
+    assert fleet.has_copy(BLOG, SECOND)
+    await fleet.server.images.delete(ImageDeletion(SHOP))
+    assert not (await seeds.get_image_sources(fleet.list_nodes()[1])).HasField("seeding")
+
+
+async def test_parallel_pushes_do_not_download_a_shared_layer_at_the_same_time(fleet: Fleet) -> None:
+    """The registry does not save a layer while it is downloading that layer for another repository."""
+    [shared] = set(FIRST.blobs) & set(SECOND.blobs)
+    both = threading.Barrier(2)
+    overlaps = []
+
+    def wait_for_other_request(path: str) -> None:
+        if path.endswith(shared):
+            with suppress(threading.BrokenBarrierError):
+                overlaps.append(both.wait(1))
+
+    fleet.seeds[0].on_request = wait_for_other_request
+    await upload_image(fleet.server.images, SHOP, FIRST)
+    await upload_image(fleet.server.images, BLOG, SECOND)
+    await asyncio.gather(*(verify_image(fleet.server.deps, name) for name in (SHOP, BLOG)))
+    assert (overlaps, fleet.has_copy(SHOP, FIRST), fleet.has_copy(BLOG, SECOND)) == ([], True, True)
+
+
+async def test_push_right_after_the_start_of_the_controller_is_copied(fleet: Fleet, monkeypatch) -> None:
+    monkeypatch.setattr(holder_images, "INTERVAL_SECONDS", 3600)
+    worker = fleet.server.deps.holder_images
+    worker.holders = ()
+    task = asyncio.create_task(worker.run(lambda spares: None))
+    try:
+        assert list((await fleet.push(SHOP, FIRST)).copy_nodes) == HOLDERS
+    finally:
+        task.cancel()
+
+
+async def test_copies_do_not_count_unless_a_backup_lists_the_image(fleet: Fleet) -> None:
+    async def fail_backup() -> str:
+        assert SHOP in await fleet.server.store.read(lambda repositories: repositories.image_records.all())
+        return "The disk is full."
+
+    deps = replace(fleet.server.deps, back_up_to_nodes=fail_backup)
+    deps.holder_images.holders = fleet.server.deps.holder_images.holders
+    await upload_image(fleet.server.images, SHOP, FIRST)
+    result = await verify_image(deps, SHOP)
+    assert ([failure.node for failure in result.failed_copies], list(result.copy_nodes)) == (HOLDERS, [])

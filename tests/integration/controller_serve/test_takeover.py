@@ -4,21 +4,23 @@ import asyncio
 import json
 from contextlib import nullcontext
 from functools import partial
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_controller.backups import storages
+from fairlead_controller.image_recovery.pushed_copies import PushedImageCopies
 from fairlead_controller.pki.fleet_trust import read_trust
 from fairlead_controller.plan.status import node_backup_concerns
-from fairlead_controller.process import backup_restore, s3_backups, setup
+from fairlead_controller.process import backup_restore, s3_backups, serve, setup
 from fairlead_controller.process.takeover import fencing, node_backups, restore
 from fairlead_controller.process.takeover.state import STATE_FILE, read_state
 from fairlead_controller.store.errors import StorageFault
 from fairlead_testing.controller.restartable_controller import wait_until
 from fairlead_testing.controller.stored_backups import DirectoryBucket
 from fairlead_testing.controller.three_servers import SurvivorHost, ThreeServers
+from fairlead_testing.images.fleet_images import build_small_image, upload_image
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.protocol.takeover import find_takeover
 from fairlead_wire.reasons import Reason
@@ -121,6 +123,26 @@ async def test_another_node_holds_the_backup_only_while_a_holder_is_offline(serv
 
     await wait_until(lambda: len(read_endpoints(servers, 4)["holders"]) == 2)
     assert not servers.list_copies(4)
+
+
+async def test_takeover_knows_an_image_that_was_pushed_just_before_the_loss(servers, monkeypatch):
+    await servers.stop_controller(1)
+    monkeypatch.setattr(node_backups, "CHECK_INTERVAL_SECONDS", 3600)
+    monkeypatch.setattr(PushedImageCopies, "_copy_to", AsyncMock(return_value=""))
+    monkeypatch.setattr(serve, "list_image_tasks", list_tasks := Mock(wraps=serve.list_image_tasks))
+    await servers.start_controller(1)
+    await servers.wait_for_agents(1, 3)
+    reference = "docker.io/library/shop:1"
+    await upload_image(list_tasks.call_args.args[0], reference, build_small_image(b"shop"))
+    async with servers.connect(1) as client:
+        copy_nodes = (await client.images.verify_fleet_image(reference=reference)).copy_nodes
+
+    await servers.destroy(1)
+    await servers.take_over(2)
+
+    async with servers.connect(2) as client:
+        assert reference in [image.reference for image in (await client.images.list_fleet_images()).lost_images]
+    assert copy_nodes == ["web-2", "web-3"]
 
 
 async def test_survivor_takes_over_and_the_old_server_returns_as_a_plain_node(servers):

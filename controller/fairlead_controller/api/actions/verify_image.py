@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from fairlead.agent.v1 import images_pb2 as agent_pb2
 from fairlead.agent.v1 import session_pb2
 from fairlead.api.v1 import images_pb2
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
+from fairlead_controller.image_recovery.records import record_images
+from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_controller.model.node import Node
 from fairlead_wire.errors import FairleadError, Missing
 from fairlead_wire.reasons import Reason
@@ -29,7 +31,7 @@ async def verify_image(deps: ApiDependencies, reference: str) -> images_pb2.Veri
             "Run `fairlead images ls` to list images.",
             reason=Reason.IMAGE_NOT_FOUND,
         )
-    copies = await deps.pushed_copies.copy(list_pushed_images({reference: images}))
+    copies = await _copy_to_holders(deps, list_pushed_images({reference: images}))
     enrolled, claims = await deps.store.read(lambda repositories: (repositories.nodes.all(), repositories.claims.all()))
     nodes = [node for node in enrolled if not node.revoked]
     member_ids = {claim.node_id for claim in claims}
@@ -42,6 +44,22 @@ async def verify_image(deps: ApiDependencies, reference: str) -> images_pb2.Veri
         failed_copies=_list_failures(copies),
         node_platforms=sorted({node.platform for node in nodes}),
     )
+
+
+async def _copy_to_holders(deps: ApiDependencies, images: Sequence[FleetImage]) -> Mapping[str, str]:
+    """Store images on the holders, and return each holder's failure by node name, which is empty after a success.
+
+    A takeover recovers only the images that the controller's backup lists, so a copy also requires such a backup.
+    """
+    await deps.holder_images.choose_missing_holders()
+    failures = await deps.pushed_copies.copy(images)
+    if deps.back_up_to_nodes is None or all(failures.values()):
+        return failures
+    await record_images(deps.images, deps.store)
+    if cause := await deps.back_up_to_nodes():
+        message = f"The node has the layers, but no backup of the controller that lists the image. {cause}"
+        return {name: failure or message for name, failure in failures.items()}
+    return failures
 
 
 async def _sync_sources(deps: ApiDependencies, node: Node, is_connected: bool) -> str:

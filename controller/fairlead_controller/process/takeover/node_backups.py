@@ -1,6 +1,7 @@
 """Keeps an encrypted backup of the controller's database on the holders.
 
 Each round lists the nodes' backups, and repairs what it finds, so a restart or a lost file needs no special case.
+A request that must survive a takeover can start the next round early, and wait for its end.
 A node is announced to the agents and to the fencing before it receives its first backup. It stays announced until its
 backups are deleted, which happens only once the current holders have a newer one.
 
@@ -15,7 +16,7 @@ import gzip
 import shutil
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import aclosing, asynccontextmanager, contextmanager
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib.metadata import version
@@ -55,6 +56,7 @@ _log = structlog.get_logger(__name__)
 CHECK_INTERVAL_SECONDS = 10.0
 COMPARE_INTERVAL_SECONDS = 0.5
 RETRY_SECONDS = 45.0
+REQUEST_TIMEOUT_SECONDS = 120.0
 MAX_AGE_SECONDS = 3_600
 """An unchanged database is also backed up, so that a backup's age shows when the node lost the controller."""
 PAUSE_FACTOR = 10
@@ -122,11 +124,28 @@ class NodeBackups:
         self._fingerprint = ""
         self._compared_ids: frozenset[str] | None = None
         self._pause = COMPARE_INTERVAL_SECONDS if self._state.restored_copy else CHECK_INTERVAL_SECONDS
+        self._is_requested = asyncio.Event()
+        self._next_round_ended = asyncio.Event()
 
     def get_status(self) -> NodeBackupStatus:
         """Return the result of the last round."""
         has_compared = self._compared_ids == self._dispatch.sessions.get_connected_ids()
         return replace(self._status, is_comparing=bool(self._state.restored_copy) and not has_compared)
+
+    async def back_up_now(self) -> str:
+        """Wait until a holder has a backup of the current database, and return the failure or an empty string.
+
+        One holder is enough, because a takeover finds the newest backup on any node.
+        """
+        self._is_requested.set()
+        try:
+            await asyncio.wait_for(self._next_round_ended.wait(), REQUEST_TIMEOUT_SECONDS)
+        except TimeoutError:
+            return f"The backup did not finish within {REQUEST_TIMEOUT_SECONDS:.0f} s."
+        if self._status.failure or self._status.current_count:
+            return self._status.failure
+        failures = (backup.failure for backup in self._status.backups if backup.failure)
+        return next(failures, "No holder is connected, or a restore is not confirmed yet. Run `fairlead status`.")
 
     async def run(self) -> None:
         """Run rounds until canceled."""
@@ -134,7 +153,12 @@ class NodeBackups:
             self._state = replace(self._state, holders=await self._store.read(list_possible_holders))
         self._dispatch.endpoints.set_holders(tuple(self._state.holders.values()))
         while True:
-            await asyncio.sleep(self._pause)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._pause):
+                    await self._is_requested.wait()
+            self._is_requested.clear()
+            round_ended = self._next_round_ended
+            self._next_round_ended = asyncio.Event()  # this round can miss the change of a later request
             try:
                 await self._run_round()
             except Exception as error:  # backups must not stop silently
@@ -143,6 +167,7 @@ class NodeBackups:
                 since = self._status.unprotected_since or self._dispatch.clock.now()
                 self._status = replace(self._status, failure=cause, unprotected_since=since)
                 self._pause = RETRY_SECONDS
+            round_ended.set()
 
     async def _run_round(self) -> None:
         self._pause = CHECK_INTERVAL_SECONDS

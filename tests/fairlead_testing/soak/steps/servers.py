@@ -15,7 +15,6 @@ from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.pushed_images import push_new_image, run_image
 from fairlead_testing.soak.step import Step
 from fairlead_testing.soak.steps.faults import NODE_LOSS_LIMITS
-from fairlead_wire.protocol.copies import parse_copy_names
 
 REPOSITORY = "fairlead-test/page"
 
@@ -58,18 +57,15 @@ def take_over(soak: Soak) -> None:
     if soak.find_volume_node() != lost:
         soak.move_volume(lost)
     soak.place_site_replica(lost)
-    needed_image, unused_image = f"{REPOSITORY}:needed", f"{REPOSITORY}:unused"
-    needed_page = push_new_image(soak, needed_image)
-    unused_page = push_new_image(soak, unused_image)
     backed_up = soak.back_up_volume()
-    soak.wait_for(
-        "the survivors store a backup that lists the images",
-        lambda: all(can_take_over(node) and _has_backup_since(node, backed_up) for node in survivors),
-    )
+    soak.wait_for("the survivors store the controller's backup", lambda: all(map(can_take_over, survivors)))
     soak.user.run(format_takeover(survivor), 1)
     run_on_server(survivor, "test ! -e /var/lib/fairlead-controller")
+    needed_image, unused_image = f"{REPOSITORY}:needed", f"{REPOSITORY}:unused"
+    needed_page = push_new_image(soak, needed_image)
 
     with soak.expect_no_restart(*survivors):
+        unused_page = push_new_image(soak, unused_image)  # nothing but the push waits for this image's backup
         cut_power(lost)
         assert re.search(r"fairlead controller --host \S+ restore", soak.user.run("fairlead status", 1))
         context = f"--context fairlead-{CLUSTER}@{survivor}"
@@ -106,11 +102,6 @@ def _open_control_plane_ports(preview: str) -> None:
     assert advice, preview
     for node, script in advice:
         run_on_server(node, script)
-
-
-def _has_backup_since(node: str, since: float) -> bool:
-    files = run_on_server(node, "find /var/lib/fairlead/copies -path '*/controller/*.enc' -printf '%f\\n'")
-    return any(name.created_at >= int(since) for name in parse_copy_names(files.split()))
 
 
 def _expect_harmless_return(soak: Soak, node: str) -> None:
