@@ -475,21 +475,29 @@ class KeepImages(_message.Message):
 
     IMAGES_FIELD_NUMBER: _builtins.int
     IS_COMPLETE_FIELD_NUMBER: _builtins.int
+    EVICTION_ORDER_FIELD_NUMBER: _builtins.int
     is_complete: _builtins.bool
     """Whether `images` has all pushed images. The agent then deletes the content that the fleet no longer has."""
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
         """The images, of any platform, most important first."""
 
+    @_builtins.property
+    def eviction_order(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The manifest digests of the pushed images that the fleet registry has, oldest first. If the disk is full, an image
+        replaces the copies of those that precede it.
+        """
+
     def __init__(
         self,
         *,
         images: _abc.Iterable[Global___FleetImage] | None = ...,
         is_complete: _builtins.bool = ...,
+        eviction_order: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "is_complete", b"is_complete"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["eviction_order", b"eviction_order", "images", b"images", "is_complete", b"is_complete"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
