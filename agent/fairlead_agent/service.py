@@ -225,7 +225,6 @@ def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Wo
     """Return the tasks that run next to the main loop, by their names in the log."""
     get_state = agent.loop.get_persistent_state
     metrics_repair = ContainerMetricsRepair(agent.containerd.docker)
-    priorities = PriorityReconciler(agent.containerd.docker, _find_own_container_id())
     forwarding = ForwardingReconciler(HostPaths(config.host_root), get_assignment=lambda: get_state().assignment)
     return {
         "controller connection": partial(agent.connection.run, agent.loop),
@@ -250,7 +249,7 @@ def _list_background_tasks(agent: _Agent, config: AgentSettings) -> dict[str, Wo
         "terminated pod cleanup": partial(delete_shutdown_pods_forever, agent.apiserver, get_state),
         "containerd settings": partial(agent.containerd.keep_settings, get_state),
         "container metrics": partial(metrics_repair.run, get_state),
-        "process priorities": partial(priorities.run, get_state),
+        "process priorities": partial(agent.priorities.run, get_state),
         "memory trimming": memory_trim.trim_memory_forever,
         "pod traffic forwarding": forwarding.run,
     }
@@ -282,6 +281,7 @@ class _Agent:
     exclusion: NodeExclusion
     ingress: IngressMonitor
     apiserver: HttpClient
+    priorities: PriorityReconciler
 
 
 async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, supervisor: Supervisor) -> _Agent:
@@ -562,6 +562,7 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
         NodeExclusion(as_flannel, connect_as(KUBELET_CLIENT_CERTIFICATE), lambda: loop.view, loop.emit_event),
         IngressMonitor(AttachmentReader(paths), reader.find_address, loop.report_condition),
         apiserver,
+        PriorityReconciler(user_docker, _find_own_container_id(), host.record_setting),
     )
 
 

@@ -1,4 +1,4 @@
-"""Saves and restores the kernel settings (sysctls) that the kubelet and kube-proxy change."""
+"""Saves and restores the sysctls that the kubelet and kube-proxy change, and restores the agent's cgroup settings."""
 
 from __future__ import annotations
 
@@ -40,3 +40,11 @@ def restore_settings(original: Mapping[str, str], proc_sys: Path) -> None:
         if current.get(name, value) != value:
             with suppress(OSError):
                 (proc_sys / name).write_text(value, encoding="ascii")
+
+
+def restore_cgroup_settings(original: Mapping[str, str], host_root: str) -> None:
+    """Restore the entries of `original` that are cgroup files. The cgroup may no longer exist."""
+    for path, value in original.items():
+        if path.startswith("/sys/fs/cgroup/"):
+            with suppress(OSError):
+                Path(host_root + path).write_text(value, encoding="ascii")

@@ -38,7 +38,8 @@ class LedgerEntry:
     """The original state of a file, directory, mount or sysctl that the agent changed.
 
     For a file, `saved` names the backup of its content and is empty if no file existed. `link` is the target if the
-    path was a symlink. For a sysctl, `path` is its name and `saved` is its value. The field names are stored on disk.
+    path was a symlink. For a sysctl, `path` is its name and `saved` is its value. A cgroup file is recorded like a
+    sysctl, under its path. The field names are stored on disk.
     """
 
     kind: EntryKind

@@ -151,19 +151,25 @@ class LinuxHost:
         with _explain_failures("the component's files"):
             return await self._cleaner.clean(footprint, destroy_data, runtime)
 
+    async def record_setting(self, path: str, value: str, cluster: str) -> None:
+        """Record the value of a cgroup file before it is changed. Only the first value counts."""
+        async with self._change_lock:
+            await self._run_with_ledger(path, lambda ledger: ledger.record_settings({path: value}), cluster)
+
     async def list_ledgers(self) -> tuple[str, ...]:
         return await self._run_in_thread("/", lambda: list_ledgers(self._state))
 
     async def undo_ledger(self, cluster: str) -> tuple[str, ...]:
-        """Undo a cluster's changes to sysctls, files, mounts and directories, in that order.
+        """Undo a cluster's changes to kernel settings, files, mounts and directories, in that order.
 
         Nested mounts and directories go before their parents. The operation is idempotent.
         """
         async with self._change_lock:
             ledger = self._get_ledger(cluster)
             entries = ledger.read_entries()
-            original_sysctls = {entry.path: entry.saved for entry in entries if entry.kind is EntryKind.SETTING}
-            await self._run_in_thread("/", lambda: kernel_settings.restore_settings(original_sysctls, self._proc_sys))
+            settings = {entry.path: entry.saved for entry in entries if entry.kind is EntryKind.SETTING}
+            await self._run_in_thread("/", lambda: kernel_settings.restore_settings(settings, self._proc_sys))
+            await self._run_in_thread("/", lambda: kernel_settings.restore_cgroup_settings(settings, self._paths.root))
             for entry in (entry for entry in entries if entry.kind is EntryKind.FILE):
                 await self._run_in_thread(entry.path, lambda entry=entry: self._restore_file(entry, ledger))  # type: ignore[misc]
             mounted = sorted((entry.path for entry in entries if entry.kind is EntryKind.MOUNT), key=len, reverse=True)

@@ -1,9 +1,13 @@
 """The precedence of Docker's containers over pods, on a copy of the kernel's files."""
 
-from unittest.mock import AsyncMock
+from functools import partial
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from fairlead_agent.host.linux_host import LinuxHost
+from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.priorities import PriorityReconciler
 from fairlead_agent.runtime.container_spec import OOM_SCORE
 from fairlead_agent.runtime.port import RuntimeFailure
@@ -23,7 +27,7 @@ def write(path, value):
 
 
 class Host:
-    def __init__(self, proc, version=2, layout="systemd", pods_weight=137, docker_weight=100):
+    def __init__(self, proc, version=2, layout="systemd", pods_weight=137, docker_weight=100, cpus=2):
         container, pods = LAYOUTS[layout]
         root = proc / "1/root/sys/fs/cgroup" / ("" if version == 2 else "cpu")
         file = "cpu.weight" if version == 2 else "cpu.shares"
@@ -39,7 +43,13 @@ class Host:
             for pid, score in scores.items():
                 write(proc / f"{pid}/oom_score_adj", score)
         self.docker = AsyncMock(send=AsyncMock(return_value={"Id": CONTROLLER}))
-        self.repair = PriorityReconciler(self.docker, AGENT, proc).repair
+        self.repair = partial(
+            PriorityReconciler(self.docker, AGENT, self.open().record_setting, proc, cpus).repair, "lab"
+        )
+
+    def open(self):
+        paths = HostPaths(str(self.proc / "1/root"))
+        return LinuxHost(facts=Mock(), guard=lambda path: "", paths=paths, state=self.proc / "state")
 
     def list_protected(self):
         files = self.proc.glob("*/oom_score_adj")
@@ -68,3 +78,34 @@ async def test_agent_is_protected_without_a_controller_and_before_the_kubelet_ha
     host.pods_weight.unlink()
     await host.repair()
     assert (host.list_protected(), int(host.docker_weight.read_text())) == ({10}, 100)
+
+
+async def test_pods_keep_most_cores_of_a_large_server(tmp_path):
+    host = Host(tmp_path, pods_weight=1400, cpus=32)
+    await host.repair()
+    assert int(host.docker_weight.read_text()) == 200
+
+
+@pytest.mark.parametrize("version", [1, 2])
+async def test_original_weight_returns_when_the_node_leaves_its_cluster(tmp_path, version):
+    host = Host(tmp_path, version)
+    await host.repair()
+    write(host.pods_weight, 300)
+    await host.repair()
+    await host.open().undo_ledger("lab")
+    assert int(host.docker_weight.read_text()) == 100
+
+
+async def test_forbidden_weight_is_logged_once_and_processes_are_still_protected(tmp_path, monkeypatch, caplog):
+    host = Host(tmp_path)
+    write_text = Path.write_text
+
+    def refuse_weight(path, *args, **options):
+        if path == host.docker_weight:
+            raise PermissionError
+        write_text(path, *args, **options)
+
+    monkeypatch.setattr(Path, "write_text", refuse_weight)
+    await host.repair()
+    await host.repair()
+    assert (host.list_protected(), len(caplog.records)) == ({10, 20, 21}, 1)
