@@ -5,15 +5,18 @@ whole machine, so a watchdog cuts the server's power. Run this file alone.
 """
 
 import json
+import os
 import threading
 import time
 from contextlib import contextmanager
 
 import pytest
 
+from fairlead_agent.host.priorities import compute_cpu_weight
 from fairlead_agent.runtime.container_spec import OOM_SCORE
-from fairlead_cli.lab.host import machine
+from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.names import Lab
+from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_testing.lab.installed_cluster import GREETING
 from fairlead_testing.lab.small_server import install_small_server
 from fairlead_testing.lab.systemd_servers import cut_power
@@ -21,12 +24,14 @@ from fairlead_testing.lab.workloads import build_pod, eventually, fetch_page
 
 LAB = Lab("leak", 1)
 GIBIBYTES = 3
-# About 50 MB per second. tail keeps a line in memory until the line ends.
-LEAK = "exec tail < <(while sleep 0.1; do head -c 5M /dev/zero; done)"
+MAX_POD_MEBIBYTES = 1504
+"""The memory limit of all pods together, with the default reserve."""
+# About 50 MiB per second, and 4,000 MiB at most. tail keeps a line in memory until the line ends.
+LEAK = "exec tail >/dev/null < <(for _ in {1..800}; do sleep 0.1; head -c 5M /dev/zero; done)"
 KILLED_EXIT_CODE = 137
 DEADLINE_SECONDS = 240
 REQUEST_PERIOD_SECONDS, REQUEST_TIMEOUT_SECONDS = 0.05, 3
-MAX_FAILURES = 10
+MAX_FAILURES = 5
 """The watchdog does not wait for the deadline after this many failed requests."""
 REQUESTS_AFTER_KILL = 400
 """Covers two rounds of the kubelet's eviction manager, which could evict the site next."""
@@ -40,7 +45,10 @@ def server():
 
 @contextmanager
 def visit_under_watchdog(server):
-    """Request the site during the block, and provide the list of each request's time and success."""
+    """Request the site during the block, and provide the list of each request's time and success.
+
+    An error in the block also cuts the power, because the pod may still be leaking.
+    """
     address = server.address(server.node)
     requests = []
     stop = threading.Event()
@@ -59,6 +67,9 @@ def visit_under_watchdog(server):
     visitor.start()
     try:
         yield requests
+    except BaseException:
+        docker.try_run("kill", server.node)  # fails if the watchdog was first
+        raise
     finally:
         stop.set()
         visitor.join()
@@ -77,12 +88,19 @@ def list_container_starts(server):
     return starts | {item["Name"]: item["State"]["StartedAt"] for item in services}
 
 
-def test_components_have_a_higher_cpu_weight_than_all_pods(server):
-    def read_weight(cgroup):
-        files = f"/sys/fs/cgroup/{cgroup}/cpu.weight /sys/fs/cgroup/cpu/{cgroup}/cpu.shares"
-        return int(server.try_shell(server.node, f"cat {files}").output)
+def read_cgroup(server, cgroup, file, v1_file):
+    """Return the number in a file of cgroup v2, or in its equivalent of cgroup v1."""
+    controller = v1_file.partition(".")[0]
+    files = f"/sys/fs/cgroup/{cgroup}/{file} /sys/fs/cgroup/{controller}/{cgroup}/{v1_file}"
+    return int(server.try_shell(server.node, f"cat {files}").output)
 
-    eventually(lambda: read_weight("system.slice") >= 2 * read_weight("kubepods.slice"), "the agent sets the weight")
+
+def test_agent_raises_the_cpu_weight_of_the_components(server):
+    def read_weight(cgroup):
+        return read_cgroup(server, cgroup, "cpu.weight", "cpu.shares")
+
+    wanted = compute_cpu_weight(read_weight("kubepods.slice"), os.cpu_count())
+    eventually(lambda: read_weight("system.slice") >= wanted, "the agent sets the weight")
 
 
 @pytest.mark.parametrize("name", ["etcd", "agent", "controller"])
@@ -94,7 +112,10 @@ def test_oom_killer_prefers_pods(server, name):
 
 
 def test_leaking_pod_is_killed_and_the_site_loses_no_request(server):
-    assert server.get("node", server.node)["status"]["capacity"]["memory"] == f"{GIBIBYTES * 2**20}Ki"
+    # Without these limits, the leak would stall this machine or prove nothing.
+    assert parse_quantity(server.get("node", server.node)["status"]["capacity"]["memory"]) == GIBIBYTES * 2**30
+    assert read_cgroup(server, ".", "memory.max", "memory.limit_in_bytes") == GIBIBYTES * 2**30
+    assert read_cgroup(server, "kubepods.slice", "memory.max", "memory.limit_in_bytes") <= MAX_POD_MEBIBYTES * 2**20
     server.kubectl("delete", "pod", "leak", "--ignore-not-found")
     starts = list_container_starts(server)
 
@@ -106,7 +127,10 @@ def test_leaking_pod_is_killed_and_the_site_loses_no_request(server):
 
     status = server.get("pod", "leak")["status"]
     print(f"{len(requests)} requests. The leaking pod: {status}")
-    is_evicted = status.get("reason") == "Evicted"
-    assert is_evicted or status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == KILLED_EXIT_CODE
+    if status.get("reason") == "Evicted":
+        assert "low on resource: memory" in status["message"]  # A pod that was not admitted has the same reason.
+    else:
+        assert status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == KILLED_EXIT_CODE
     assert list_failures(requests) == []
-    assert list_container_starts(server) == starts
+    later_starts = list_container_starts(server)
+    assert {name: later_starts.get(name) for name in starts} == starts
