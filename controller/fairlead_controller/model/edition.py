@@ -93,8 +93,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
     Edition.APPLICATION_UPTIME: {
         "kube-controller-manager": "marks a silent node NotReady after 20 seconds instead of 50",
         "kube-scheduler": "spreads a workload's replicas over nodes, even if one node has more free resources",
-        "kubelet": "reports every 5 seconds instead of 10",
-        "kube-apiserver": "lets new pods stay on a failed node for 30 seconds instead of 300",
+        "kubelet": "reports every 5 seconds instead of 10, pulls up to 3 images at a time, and with the reserves "
+        "add-on reserves up to 512 MiB more memory (320 MiB on workers), so that a leaking pod cannot stall the node",
+        "kube-apiserver": "lets new pods stay on a failed node for 30 seconds instead of 300, and collects garbage "
+        "more often on servers with up to 8 GiB",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""

@@ -165,6 +165,13 @@ def test_unprotected_ingresses_are_named_by_the_first_plan_after_an_upgrade(fair
     assert "Ingress a/open" in fairlead("plan", "-f", "cluster.yaml").out
 
 
+def test_plan_names_a_node_whose_pods_no_longer_fit(plan_change):
+    nodes = [{"metadata": {"name": "lab-1"}, "status": {"allocatable": {"cpu": "2"}}}]
+    pods = [build_pod("db-0", "lab-1", **make_pod_spec({"resources": {"requests": {"cpu": "1500m"}}}))]
+    after = "components: {kubelet: {config: {systemReserved: {cpu: 600m}}}}"
+    assert plan_change("addons: {}", after, nodes=nodes, pods=pods) == {("pods-evicted", "node/lab-1")}
+
+
 OWN_CERTIFICATE = {"tls": [{"secretName": "own"}]}
 TLS_TENANTS = "tenants: {team: {}, trusted: {tlsSecrets: true}}"
 

@@ -9,9 +9,7 @@ import pytest
 from fairlead_agent.policy import NodePolicy
 from fairlead_controller.model.cluster_state import NodeImages
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.model.impact import ImpactKind
 from fairlead_controller.plan.desired.components.kubelet import CONFIG_PATH
-from fairlead_controller.plan.impact.addons import list_impacts
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout import prefetch, required_images
 from fairlead_controller.plan.rollout.addon_health import compute_addon_statuses
@@ -284,26 +282,3 @@ def test_progress_of_an_addon_names_the_node_condition_that_blocks_its_pods():
     [step] = [step for step in world.progress().steps if "DiskPressure" in step.message]
     assert step.component == "metricsServer"
     assert_mentions(step.message, "taint ... DiskPressure ... spec.components.kubelet.config.evictionHard")
-
-
-@pytest.mark.parametrize(
-    ("was_enabled", "is_enabled", "expected"),
-    [(False, True, [ImpactKind.PODS_EVICTED]), (True, True, []), (True, False, []), (False, False, [])],
-)
-def test_plan_warns_that_new_reserves_can_stop_pods(was_enabled, is_enabled, expected):
-    old = build_cluster(addons={"reserves": was_enabled})
-    new = build_cluster(addons={"reserves": is_enabled})
-    assert [impact.kind for impact in list_impacts(old, new)] == expected
-
-
-@pytest.mark.parametrize(
-    ("old_edition", "reserved", "expected"),
-    [
-        (Edition.LEAK_GUARD, {"cpu": "1"}, [ImpactKind.PODS_EVICTED]),
-        (Edition.LEAK_GUARD, {"memory": "1Gi"}, []),
-        (Edition.APPLICATION_UPTIME, {"cpu": "1"}, []),
-    ],
-)
-def test_plan_warns_that_larger_reserves_can_stop_pods(old_edition, reserved, expected):
-    new = build_cluster(addons={"reserves": True}, components={"kubelet": {"config": {"kubeReserved": reserved}}})
-    assert [impact.kind for impact in list_impacts(replace(new, edition=old_edition), new)] == expected

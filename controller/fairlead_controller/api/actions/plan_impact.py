@@ -20,7 +20,7 @@ from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node_impact import NodeImpact, PodReason
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.impact import addons, manifests, pools, pruning, tenants
+from fairlead_controller.plan.impact import addons, manifests, pools, pruning, reserves, tenants
 from fairlead_controller.plan.impact.nodes import describe_stranded_data
 from fairlead_controller.plan.impact.protections import list_removed_protections
 from fairlead_controller.plan.impact_check import ImpactCheck
@@ -80,6 +80,7 @@ def _select_impact_checks(plan: Plan) -> Sequence[ImpactCheck]:
         return ()
     return (
         *pruning.plan_checks(plan.state),
+        *reserves.plan_checks(plan.state),
         *addons.plan_checks(old, new),
         *tenants.plan_checks(old, new),
         *tenants.plan_collision_checks(new),

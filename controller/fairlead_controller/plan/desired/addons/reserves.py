@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from math import ceil
 from typing import Any
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import ComponentOptions
-from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import NodeRole
-from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.context import NodeContext
 
@@ -75,32 +70,6 @@ def _compute_reserved_mebibytes(node: NodeContext) -> int:
     return basic if basic < total * 2 / 3 else 0
 
 
-def _list_stopped_pods(old: Cluster, new: Cluster) -> Iterator[Impact]:
-    """Yield a warning if a running cluster's reserves grow. A restarted kubelet admits each running pod again."""
-    if addons.RESERVES not in addons.get_enabled_addons(new):
-        return
-    if addons.RESERVES not in addons.get_enabled_addons(old):
-        change = "The reserves add-on reduces each node's allocatable CPU and memory."
-    elif old.edition < Edition.APPLICATION_UPTIME <= new.edition and not _has_own_memory_reserve(new):
-        change = (
-            f"Larger reserves reduce the allocatable memory by up to {_EXTRA_MEBIBYTES[NodeRole.CONTROL_PLANE]} MiB on "
-            f"control plane nodes and {_EXTRA_MEBIBYTES[NodeRole.WORKER]} MiB on workers, unless you set "
-            "`kubeReserved.memory` for the kubelet."
-        )
-    else:
-        return
-    message = (
-        f"{change} The kubelets stop the pods that no longer fit, regardless of PodDisruptionBudgets. Check the free "
-        "capacity with `kubectl describe nodes` first."
-    )
-    yield Impact(ImpactKind.PODS_EVICTED, f"cluster/{new.name}", message)
-
-
-def _has_own_memory_reserve(cluster: Cluster) -> bool:
-    reserved = cluster.spec.spec.components.get(KUBELET, ComponentOptions()).config.get("kubeReserved")
-    return isinstance(reserved, dict) and "memory" in reserved
-
-
 DEFINITION = AddonDefinition(
     name=addons.RESERVES,
     build=None,
@@ -108,5 +77,4 @@ DEFINITION = AddonDefinition(
         "Reserves CPU and memory for system components on each node (`kubeReserved`), and limits each pod to 4,096 "
         "processes and threads (`podPidsLimit`). Enabled by default in new clusters."
     ),
-    impacts=(_list_stopped_pods,),
 )
