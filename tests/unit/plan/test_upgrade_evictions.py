@@ -5,7 +5,7 @@ import pytest
 from fairlead_controller.plan.impact.nodes import ClusterObjects
 from fairlead_controller.plan.validation.upgrade.disruption_budgets import check_budgets
 from fairlead_controller.plan.validation.upgrade.evictions import list_eviction_impacts, list_evictions
-from fairlead_testing.planner.cluster_objects import build_node, build_pod
+from fairlead_testing.planner.cluster_objects import HOSTNAME, build_node, build_pod, build_selector, build_volume
 
 NODES = [build_node("a"), build_node("b")]
 ONE_BY_ONE, TOGETHER = [["a"], ["b"]], [["a", "b"]]
@@ -39,7 +39,8 @@ def set_owner(item, owner=DATABASE):
 
 
 CASES = {
-    "operator owns the budget": (STACKED, TOGETHER, [set_owner(build_budget())], ["warning"]),
+    "operator owns the budget": (STACKED, ONE_BY_ONE, [set_owner(build_budget(required=2))], ["warning"]),
+    "operator has no node outside the wave": (STACKED, TOGETHER, [set_owner(build_budget())], ["error"]),
     "operator owns the pod": ([set_owner(SPREAD[0])], ONE_BY_ONE, [build_budget(1, 1)], ["warning"]),
     "operator's budget allows the drain": (SPREAD, ONE_BY_ONE, [set_owner(build_budget())], []),
     "built-in owner": (
@@ -81,6 +82,23 @@ CASES = {
 def test_budgets(pods, waves, budgets, expected):
     findings = check_budgets(list_evictions(waves, ClusterObjects(NODES, pods=pods)), budgets)
     assert [finding.severity for finding in findings] == expected
+
+
+@pytest.mark.parametrize(
+    ("others", "expected"),
+    [
+        ([], "error"),
+        ([build_node("b", unschedulable=True)], "error"),
+        ([build_node("b", taints=[{"key": "dedicated", "effect": "NoSchedule"}])], "error"),
+        ([build_node("b")], "warning"),
+    ],
+)
+def test_budget_of_an_operator_is_an_error_if_no_other_node_accepts_pods(others, expected):
+    pod = set_owner(build_web_pod("db-1", "a", claim="data"))
+    volume = build_volume("pv", build_selector(HOSTNAME, "a"), "data")
+    evictions = list_evictions([["a"]], ClusterObjects([build_node("a"), *others], [volume], [pod]))
+    findings = check_budgets(evictions, [set_owner(build_budget(1, 1))])
+    assert [finding.severity for finding in findings] == [expected]
 
 
 def test_impacts_name_lost_data_and_pods_that_stay_down():

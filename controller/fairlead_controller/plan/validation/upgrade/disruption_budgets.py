@@ -20,7 +20,8 @@ def check_budgets(
 ) -> Iterator[Finding]:
     """Yield an error for each budget that never allows a drain, and a warning for each that allows none right now.
 
-    A budget that an operator manages only causes warnings. `no_drain` is the instruction that turns the drain off.
+    A budget that an operator manages only causes warnings, unless no other node accepts pods. The drain would then
+    evict the operator too. `no_drain` is the instruction that turns the drain off.
     """
     by_namespace: dict[str, dict[str, Object]] = {}
     for budget in budgets:
@@ -38,8 +39,9 @@ def check_budgets(
     for budget_names, pods in sorted(covered.items()):
         selecting = {name: by_namespace[name.partition("/")[0]][name] for name in budget_names}
         is_managed = all(_is_managed_by_operator(budget, pods) for budget in selecting.values())
+        may_be_allowed = is_managed and all(eviction.has_other_node for eviction in pods)
         for finding in _check_selecting_budgets(selecting, pods, no_drain):
-            yield _build_operator_warning(budget_names, pods) if is_managed and finding.is_error else finding
+            yield _build_operator_warning(budget_names, pods) if may_be_allowed and finding.is_error else finding
 
 
 def _check_selecting_budgets(
@@ -77,7 +79,8 @@ def _build_operator_warning(names: Sequence[str], evictions: Sequence[Eviction])
         DISRUPTION_BUDGETS,
         f"PodDisruptionBudget {join_names(names)} blocks the drain of {_join_pods(evictions)} until its operator "
         "allows the eviction.",
-        "If the drain times out, read the operator's documentation on node maintenance.",
+        "If the workload has a single instance, add a second instance on another node first. If the drain times out, "
+        "read the operator's documentation on node maintenance.",
     )
 
 

@@ -9,19 +9,23 @@ from itertools import groupby
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node_impact import PodReason
 from fairlead_controller.plan.impact.nodes import ClusterObjects, assess_node, is_evicted
-from fairlead_controller.plan.impact.scheduling import Object
+from fairlead_controller.plan.impact.scheduling import Object, accepts_pod
 
 _IMMOVABLE = frozenset({PodReason.LOCAL_VOLUME, PodReason.PINNED, PodReason.NO_OTHER_NODE})
 
 
 @dataclass(frozen=True)
 class Eviction:
-    """A pod that the drain of a node evicts. `name` is "NAMESPACE/NAME"."""
+    """A pod that the drain of a node evicts. `name` is "NAMESPACE/NAME".
+
+    `has_other_node` is set if a node outside the wave accepts such pods, regardless of this pod's volumes and affinity.
+    """
 
     name: str
     node: str
     pod: Object
     reasons: frozenset[PodReason]
+    has_other_node: bool
 
     @property
     def is_unmanaged(self) -> bool:
@@ -71,5 +75,8 @@ def list_eviction_impacts(evictions: Sequence[Eviction]) -> Iterator[Impact]:
 def _list_node_evictions(node: str, wave: Sequence[str], objects: ClusterObjects) -> Iterator[Eviction]:
     affected = assess_node(node, objects, wave).pods
     pods = {f"{pod['metadata']['namespace']}/{pod['metadata']['name']}": pod for pod in objects.pods}
+    others = [other for other in objects.nodes if other["metadata"]["name"] not in wave]
     for name in sorted(pods):
-        yield Eviction(name, node, pods[name], frozenset(pod.reason for pod in affected if pod.name == name))
+        reasons = frozenset(pod.reason for pod in affected if pod.name == name)
+        has_other_node = any(accepts_pod(other, pods[name]["spec"]) for other in others)
+        yield Eviction(name, node, pods[name], reasons, has_other_node)
