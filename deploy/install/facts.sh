@@ -45,12 +45,16 @@ print_facts() {
   [ -d /var/lib/etcd/data/member ] && echo has_etcd_data=1
   echo "node_id=$(read_identity node_id)"
   echo "node_fleet=$(read_identity fleet_id)"
-  [ -e "$agent_dir/policy.json" ] && echo has_node_policy=1
+  has_node_policy && echo has_node_policy=1
   echo "agent_state=$(inspect_container fairlead-agent '{{.State.Status}}')"
   [ -e "$unit_dir/fairlead-agent.service" ] && echo has_agent_unit=1
   print_controller_facts
   return 0
 }
+
+# An uninstall or a failed installation leaves the default policy behind, which must not outrank --node-policy.
+has_node_policy() { has_custom_policy || { [ -e "$agent_dir/policy.json" ] && [ -n "$(read_identity node_id)" ]; }; }
+has_custom_policy() { [ -e "$agent_dir/policy.json" ] && [ "$(cat "$agent_dir/policy.json")" != '{"reboot": true}' ]; }
 
 has_components() { [ -n "$(docker ps -aq --filter label=fairlead.component 2>/dev/null)" ]; }
 

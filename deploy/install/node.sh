@@ -32,11 +32,14 @@ ensure_docker() {
 
 # Arguments: the node policy or "", and the join command. A new token replaces one that has expired unused.
 start_agent() {
-  if [ -n "$1" ] && [ ! -e "$agent_dir/policy.json" ]; then
+  start_command=start
+  # The identity is not checked, because the agent of a failed installation may have enrolled since the preview.
+  if [ -n "$1" ] && ! has_custom_policy && [ "$1" != "$(cat "$agent_dir/policy.json" 2>/dev/null)" ]; then
     (umask 077; mkdir -p "$agent_dir"; printf '%s\n' "$1" >"$agent_dir/policy.json")
+    start_command=restart # an agent reads its policy only when it starts
   fi
   if has_container fairlead-agent; then
-    docker start fairlead-agent >/dev/null
+    docker "$start_command" fairlead-agent >/dev/null
     # An interrupted enrollment can finish only with its own token.
     for _ in $(seq 60); do [ ! -e "$agent_dir/identity.json" ] || return 0; sleep 1; done
     docker rm --force fairlead-agent >/dev/null

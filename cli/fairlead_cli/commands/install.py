@@ -407,6 +407,8 @@ def run_plan(retry_command: str, plan: Plan, dry_run: bool, yes: bool, output: O
         print_err(f"\n{plan.format_changes()}\n")
         if not yes:
             require_consent("Make these changes?")
+    elif plan.warnings:
+        print_err("\n".join(plan.warnings))
     console = EscapingConsole(stderr=True)
     outcomes, seconds = run_with_display(console, plan.steps, retry_command)
     if console.is_terminal:

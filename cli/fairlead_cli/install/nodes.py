@@ -35,6 +35,7 @@ from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS
 PLACEMENT_SECONDS = 15.0
 NODES_NOT_ENROLLED = 2
 NEW_SERVER_POLICY = '{"reboot": true}'
+"""`has_custom_policy` in deploy/install/facts.sh recognizes this exact text."""
 
 
 @dataclass(frozen=True)
@@ -78,6 +79,12 @@ def add_agent_step(plan: Plan, server: Server, access: FleetAccess, options: Joi
 
     if not has_joined and json.loads(options.choose_policy(facts) or "{}").get("reboot") is True:
         plan.changes.setdefault(host.name, []).append("write a node policy that allows `fairlead node reboot`")
+    if options.policy and (has_joined or facts.has_node_policy):
+        reason = "already has a node policy" if facts.has_node_policy else "is already a node"
+        plan.add_warning(
+            f"--node-policy is not written on {host.name}, which {reason}. To change the policy, edit "
+            "/var/lib/fairlead/policy.json on that server, and run `docker restart fairlead-agent`."
+        )
     change = "" if has_joined else f"start the agent, and join as node {facts.hostname}"
     return plan.add(f"Agent on {host.name}", join, *after, on=host.name, change=change)
 

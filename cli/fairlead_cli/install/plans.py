@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import cast
 
 from fairlead_cli.bringup.steps import SetupStep, StepAction
 
@@ -15,6 +16,7 @@ class Plan:
 
     `changes` lists the descriptions by machine. `preview` has the paragraphs that precede them, and `overview` has
     the same facts for programs. The steps store what the user needs afterward in `result` and `notes`.
+    `warnings` are the paragraphs of the preview that are shown even if nothing changes.
     """
 
     steps: list[SetupStep] = field(default_factory=list)
@@ -23,6 +25,7 @@ class Plan:
     overview: dict[str, object] = field(default_factory=dict)
     result: dict[str, object] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
     exit_code: int = 0
 
     def add(self, title: str, action: StepAction, *after: str, on: str = "", change: str = "") -> str:
@@ -31,6 +34,13 @@ class Plan:
         if change:
             self.changes.setdefault(on, []).append(change)
         return title
+
+    def add_warning(self, warning: str) -> None:
+        """Add a warning to the preview and the overview."""
+        paragraph = f"Warning: {warning}"
+        self.preview.append(paragraph)
+        self.warnings.append(paragraph)
+        cast(list[str], self.overview.setdefault("warnings", [])).append(warning)
 
     @property
     def titles(self) -> list[str]:
