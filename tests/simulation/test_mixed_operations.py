@@ -23,6 +23,7 @@ REGRESSIONS = {
     "restore-stops-rotation": "start_rotation @reissue restore_newest +20",
     "older-backup-does-not-downgrade": f"{UPGRADED} restore_controller",
     "backup-does-not-repeat-upgrade": "start_upgrade restore_controller_later",
+    "backup-from-before-the-waves": "start_upgrade @etcd save_backup @nodes +5 restore_controller",
     "backup-does-not-repeat-restore": "start_restore restore_controller_later",
     "change-before-upgrade-approval": "start_upgrade @await-finalize apply_urgently",
     "change-before-rotation-approval": "start_rotation @await-drop apply_urgently",

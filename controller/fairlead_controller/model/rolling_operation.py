@@ -49,6 +49,7 @@ class WaveNode:
     """A node that is out of service for an upgrade, a conversion or a reboot. Times are Unix times.
 
     `admitted_at` distinguishes this drain from an earlier one. The timeout of the stage counts from `since`.
+    `is_correction` is set if a corrected spec takes the node out of service a second time in the same wave.
     """
 
     node_id: str
@@ -56,6 +57,7 @@ class WaveNode:
     drains: bool
     admitted_at: float
     since: float
+    is_correction: bool = False
 
 
 @dataclass(frozen=True)

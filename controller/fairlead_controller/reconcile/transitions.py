@@ -39,6 +39,7 @@ from fairlead_controller.plan.operations.progress import describe_wait
 from fairlead_controller.plan.operations.restore import tables
 from fairlead_controller.plan.operations.restore.advance import PhasePlan, advance_phase
 from fairlead_controller.plan.operations.restore.phase import Transition
+from fairlead_controller.plan.operations.wave_workloads import describe_baseline_wait, find_baseline
 from fairlead_controller.plan.status.node_steps import WAITING
 from fairlead_controller.plan.status.progress import Progress
 from fairlead_controller.plan.status.restored_health import find_restore_problem, get_verify_deadline
@@ -171,6 +172,9 @@ def _list_events(state: ClusterState, before: RollingOperation, after: RollingOp
         yield Event(
             "phase-started", f"The {after.kind} entered phase {after.phase}: {rolling_tables.get_phase(after).title}."
         )
+    if before.baseline is None and after.baseline is not None and find_baseline(state) is None:
+        message = f"The wave continues and will not wait for workloads. It stopped {describe_baseline_wait(state)}"
+        yield Event("wave-workloads-skipped", f"{message.rstrip('.')}.")
     stages = {entry.node_id: entry.stage for entry in before.wave}
     if state.cluster.reboot:
         work = "Rebooting"

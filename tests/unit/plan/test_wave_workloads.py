@@ -1,6 +1,7 @@
 """A wave of a reboot, an upgrade or a conversion waits until its workloads are as ready as before."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,6 +17,7 @@ from fairlead_controller.plan.operations.node_waves import (
 )
 from fairlead_controller.plan.operations.progress import describe_failure, describe_wait
 from fairlead_controller.plan.operations.reboot import cancel_reboot, start_reboot
+from fairlead_controller.reconcile import transitions
 from fairlead_testing.agent.fake_host import READY_PODS
 from fairlead_testing.planner.rolling_world import NEW_VERSION, OLD_VERSION, build_rolling_world
 from fairlead_wire.kubernetes.annotations import get_object_policy
@@ -62,6 +64,18 @@ def list_stages(world):
 def list_requests(world):
     specs = (spec for assignment in world.assignments.values() for spec in assignment.objects)
     return {decode_request(spec) for spec in specs if isinstance(spec.target, WorkloadReadiness)}
+
+
+def disconnect(state, node_id):
+    return replace(state, fleet=replace(state.fleet, reachable=state.fleet.reachable - {node_id}))
+
+
+def start_undrained_reboot(is_api_down=True):
+    world = build_world()
+    world.is_api_down = is_api_down
+    world.store_rolling(start_reboot("op-1", RebootSettings(("id-lab-1",), drain_seconds=0), world.ticks))
+    world.run_until(lambda: bool(list_requests(world)))
+    return world
 
 
 def finish(world):
@@ -127,6 +141,71 @@ def test_reboot_without_a_drain_does_not_need_the_api():
     world.run_until()
     assert list_stages(world) == {"lab-1": WaveStage.RECORD}
     world.ticks += UNDRAINED_RECORD_SECONDS
+    finish(world)
+
+
+@pytest.mark.parametrize("is_api_down", [True, False])
+def test_wave_that_continues_without_a_count_records_an_event(is_api_down, monkeypatch):
+    monkeypatch.setattr(transitions, "store_operations", Mock())
+    world = start_undrained_reboot(is_api_down)
+    repositories = Mock()
+    now = world.ticks + UNDRAINED_RECORD_SECONDS
+    assert transitions.write_rolling_operation(repositories, world.snapshot(), "", False, 1, now).baseline
+    kinds = [call.args[0].kind for call in repositories.events.append.call_args_list]
+    assert ("wave-workloads-skipped" in kinds) is is_api_down
+
+
+def test_unreachable_node_gets_more_time_for_the_count():
+    world = start_undrained_reboot()
+    now = world.ticks + UNDRAINED_RECORD_SECONDS
+    world.cluster = lifecycle.advance(disconnect(world.snapshot(), "id-lab-1"), "", now)
+    assert lifecycle.advance(world.snapshot(), "", now + 1).rolling.baseline is None
+    assert lifecycle.advance(world.snapshot(), "", now + UNDRAINED_RECORD_SECONDS).rolling.baseline.is_empty
+
+
+@pytest.mark.parametrize("is_counted", [True, False])
+def test_wave_that_cannot_start_suggests_skipping_only_a_missing_count(is_counted):
+    world = build_world()
+    world.is_api_down = not is_counted
+    reboot(world)
+    world.run_until(lambda: world.rolling.baseline is not None)
+    world.cluster = lifecycle.advance(disconnect(world.snapshot(), "id-lab-1"), "", world.ticks + 3600)
+    failure = describe_failure(world.cluster, world.rolling)
+    assert "could not start" in failure
+    assert ("--skip-workloads" in failure) is not is_counted
+
+
+def test_resumed_wave_counts_again_unless_it_has_started():
+    world = build_world()
+    reboot(world)
+    world.run_until(lambda: world.rolling.baseline is not None)
+    assert lifecycle.resume(world.cluster, world.ticks).rolling.baseline is None
+    assert lifecycle.resume(world.cluster, world.ticks, skips_workloads=True).rolling.baseline.is_empty
+    world.run_until(lambda: bool(world.list_cordoned()))
+    assert lifecycle.resume(world.cluster, world.ticks).rolling.baseline.workloads == READY_PODS
+
+
+def test_resumed_correction_keeps_the_count_from_before_the_wave():
+    world = start_and_block(convert)
+    world.submit(OLD_VERSION)
+    world.run_until(lambda: list_stages(world) == {"lab-1": WaveStage.RECORD})
+    assert lifecycle.resume(world.cluster, world.ticks).rolling.baseline.workloads == READY_PODS
+
+
+@pytest.mark.parametrize("start", [upgrade, convert])
+@pytest.mark.parametrize("stage", [WaveStage.WORK, WaveStage.RECOVER])
+def test_restored_controller_starts_no_wave_until_a_user_resumes(start, stage):
+    world = build_world()
+    start(world)
+    backup = world.cluster
+    world.run_until(lambda: list_stages(world) == {"lab-1": stage})
+    world.cluster = backup
+    world.cluster = lifecycle.catch_up(world.snapshot(), list(world.assignments.values())).cluster
+    world.run_until()
+    assert world.cluster.rolling is not None
+    assert world.rolling.error
+    assert (list_stages(world), world.list_cordoned()) == ({}, set())
+    world.cluster = lifecycle.resume(world.cluster, world.ticks)
     finish(world)
 
 

@@ -50,7 +50,7 @@ async def set_rollout_paused(
         elif is_held is paused and skipped == cluster:
             return 0, operation
         else:
-            changed = lifecycle.pause(cluster) if paused else lifecycle.resume(skipped, now)
+            changed = lifecycle.pause(cluster) if paused else lifecycle.resume(cluster, now, skips_workloads)
         kind, verb = ("rollout-paused", "paused") if paused else ("rollout-resumed", "resumed")
         note = "" if skipped == cluster else " Its current wave no longer waits for workloads."
         message = f"The rollout of cluster {name} was {verb}.{note}"

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation
 from fairlead_controller.plan.operations import rotation, upgrade
+from fairlead_controller.plan.operations.lost_waves import abandon_wave, catch_up_upgrade_waves
 from fairlead_controller.plan.rolling_tables import can_undo
 
 
@@ -37,7 +38,7 @@ KINDS: Mapping[RollingKind, Definition] = {
         stops_on_failure=True,
         survives_restore=False,
         interrupt=upgrade.allow_other_changes,
-        catch_up=upgrade.catch_up_upgrade,
+        catch_up=catch_up_upgrade_waves,
         describe_undo=upgrade.describe_upgrade_undo,
     ),
     RollingKind.ROLLBACK: Definition(
@@ -61,7 +62,7 @@ KINDS: Mapping[RollingKind, Definition] = {
         stops_on_failure=True,
         survives_restore=True,
         interrupt=lambda rolling: rolling,
-        catch_up=lambda state, rolling: replace(rolling, wave=()),  # Its nodes may run pods again.
+        catch_up=abandon_wave,  # Its nodes may run pods again.
         describe_undo=lambda name, rolling: (
             "To convert nodes back, apply the previous `runtime`, or restore their labels and resume."
         ),

@@ -28,7 +28,7 @@ from dataclasses import replace
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterPki, ClusterState
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import ROLLING_BACK, PhasedOperation
-from fairlead_controller.model.rolling_operation import RollingOperation, WaveBaseline
+from fairlead_controller.model.rolling_operation import RollingOperation, WaveBaseline, WaveStage
 from fairlead_controller.plan import rolling_tables as tables
 from fairlead_controller.plan.catalog import get_minor_number
 from fairlead_controller.plan.operations import upgrade
@@ -95,12 +95,13 @@ def pause(cluster: Cluster) -> Cluster:
     return replace(paused, rolling=replace(paused.rolling, is_held=tables.awaits_approval(paused)))
 
 
-def resume(cluster: Cluster, now: float) -> Cluster:
+def resume(cluster: Cluster, now: float, skips_workloads: bool = False) -> Cluster:
     """End a pause, and retry a stopped operation. A pending approval remains."""
     if cluster.rolling is None:
         return replace(cluster, paused=False)
     rolling = replace(_retry(cluster.rolling, now), is_held=False)
-    return replace(cluster, rolling=rolling, paused=tables.awaits_approval(cluster))
+    resumed = replace(cluster, rolling=rolling, paused=tables.awaits_approval(cluster))
+    return skip_workloads(resumed) if skips_workloads else resumed
 
 
 def skip_workloads(cluster: Cluster) -> Cluster:
@@ -249,7 +250,10 @@ def _retry(rolling: RollingOperation, now: float) -> RollingOperation:
     """Clear an operation's error and restart its time limits. A stopped phase that rewrites Secrets does so again."""
     started_at = now if rolling.error and tables.get_phase(rolling).rewrites else rolling.phase_started_at
     wave = tuple(replace(entry, since=now) for entry in rolling.wave)
-    return replace(rolling, error="", phase_started_at=started_at, wave=wave)
+    # A wave that has not started counts again, because the workloads may have changed while it was stopped.
+    has_started = any(entry.stage is not WaveStage.RECORD or entry.is_correction for entry in wave)
+    baseline = rolling.baseline if has_started else None
+    return replace(rolling, error="", phase_started_at=started_at, wave=wave, baseline=baseline)
 
 
 def _build_conflict_error(state: ClusterState, rolling: RollingOperation, note: str = "") -> Refused:

@@ -64,6 +64,9 @@ def advance_wave(state: ClusterState, rolling: RollingOperation, now: float) -> 
         return _start_wave(state, rolling, now) if may_start else rolling
     if may_start and (baseline := _find_new_baseline(state, rolling, now)):
         return replace(rolling, baseline=baseline)
+    if may_start and _is_count_overdue(rolling, now):
+        # A node is unreachable, as after a restart of the controller. Its agent needs time to report after it connects.
+        return replace(rolling, wave=tuple(replace(entry, since=now) for entry in rolling.wave))
     has_baseline = rolling.baseline is not None and not rolling.baseline.is_empty
     wave, finished = [], []
     for entry, node in _list_wave_nodes(state, rolling):
@@ -71,7 +74,8 @@ def advance_wave(state: ClusterState, rolling: RollingOperation, now: float) -> 
             # Withdraw the action, so that the agent does not retry until a resume has checked quorum again.
             wave.append(replace(entry, stage=WaveStage.DRAIN))
         elif may_start and _needs_correction(state, rolling, entry, node):
-            wave.append(WaveNode(entry.node_id, WaveStage.RECORD, needs_drain(state, rolling, node), now, now))
+            drains = needs_drain(state, rolling, node)
+            wave.append(WaveNode(entry.node_id, WaveStage.RECORD, drains, now, now, is_correction=True))
         elif _describe_stage_wait(state, rolling, entry, node) or (entry.stage in _PREPARATIONS and not may_start):
             wave.append(entry)
         elif entry.stage is WaveStage.RECORD and entry.drains:
@@ -95,9 +99,18 @@ def _find_new_baseline(state: ClusterState, rolling: RollingOperation, now: floa
     """Return the baseline that a wave is waiting for. It is empty if the wave must continue without one."""
     if rolling.baseline is not None or not _is_in_stage(rolling.wave, WaveStage.RECORD):
         return None
-    is_overdue = all(not entry.drains and now >= entry.since + UNDRAINED_RECORD_SECONDS for entry in rolling.wave)
+    is_reachable = all(entry.node_id in state.fleet.reachable for entry, _ in _list_wave_nodes(state, rolling))
+    is_overdue = is_reachable and _is_count_overdue(rolling, now)
     fallback = WaveBaseline() if is_overdue or not wave_workloads.can_await_workloads(state) else None
     return wave_workloads.find_baseline(state) or fallback
+
+
+def _is_count_overdue(rolling: RollingOperation, now: float) -> bool:
+    """Return whether a wave without drains has waited long enough for its baseline."""
+    return all(
+        _awaits_optional_baseline(rolling, entry) and now >= entry.since + UNDRAINED_RECORD_SECONDS
+        for entry in rolling.wave
+    )
 
 
 def _needs_correction(state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff) -> bool:
@@ -127,6 +140,8 @@ def find_wave_failure(state: ClusterState, rolling: RollingOperation, now: float
         if entry.stage is WaveStage.RECOVER:
             names = join_names([other.node.name for _, other in _list_wave_nodes(state, rolling)])
             return f"the workloads did not recover within {seconds} s after the {rolling.kind} of {names} ({wait})"
+        if entry.stage is WaveStage.RECORD:
+            return f"the {rolling.kind} of {name} could not start within {seconds} s ({wait})"
         step = "drain" if entry.stage is WaveStage.DRAIN else rolling.kind
         return f"{name} did not finish its {step} within {seconds} s ({wait})"
     return ""
@@ -198,7 +213,7 @@ def _describe_stage_wait(state: ClusterState, rolling: RollingOperation, entry: 
     """Return what a node waits for in its stage, or an empty string if the stage is complete."""
     if entry.stage is WaveStage.RECORD:
         if rolling.baseline is None:
-            return wave_workloads.describe_baseline_wait(state)
+            return describe_disconnection(state, node) or wave_workloads.describe_baseline_wait(state)
         return _find_start_blocker(state, rolling, node)
     if entry.stage is WaveStage.RECOVER:
         if not _is_in_stage(rolling.wave, WaveStage.RECOVER):

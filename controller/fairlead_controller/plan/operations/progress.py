@@ -66,7 +66,8 @@ def describe_next_step(cluster: Cluster, rolling: RollingOperation) -> str:
     if rolling.error:
         alternative = ", or apply a corrected spec" if rolling.kind.changes_version else ""
         skip = ""
-        if rolling.wave and all(entry.stage in (WaveStage.RECORD, WaveStage.RECOVER) for entry in rolling.wave):
+        workload_stage = WaveStage.RECORD if rolling.baseline is None else WaveStage.RECOVER
+        if rolling.wave and all(entry.stage is workload_stage for entry in rolling.wave):
             skip = " To continue although workloads may be down, resume with `--skip-workloads`."
         return f"Fix the cause and run {command}{alternative}.{skip}{describe_undo(cluster, rolling)}"
     if cluster.paused and not tables.is_paused_by_user(cluster):
