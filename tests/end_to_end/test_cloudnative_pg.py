@@ -17,7 +17,7 @@ import pytest
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import cloudnative_pg
 from fairlead_testing.lab.row_writer import RowWriter
-from fairlead_testing.lab.systemd_servers import cut_power, get_server_address, power_on, read_boot_id
+from fairlead_testing.lab.systemd_servers import cut_power, power_on, read_boot_id
 from fairlead_testing.lab.workloads import build_object
 from fairlead_testing.lab.workstation import open_workstation
 from fairlead_testing.soak.cluster import APPLY, CLUSTER, CURRENT_VERSION, WAIT_SECONDS, Soak
@@ -60,7 +60,7 @@ class Database:
         """Wait until a new row is committed, and check that the primary has every acknowledged row."""
         started = time.time()
         self.soak.wait_for("the database accepts a row", lambda: self.writer.has_written_since(started))
-        assert self.writer.list_lost_rows(get_server_address(LAB, self.survivor)) == []
+        assert self.writer.list_lost_rows() == []
 
 
 def create_database(soak: Soak) -> None:

@@ -33,6 +33,7 @@ class RowWriter:
         self.acknowledged: dict[int, float] = {}
         self.errors: list[str] = []
         self._hosts = hosts
+        self._last_host = hosts[0]
         self._settings = settings | _TIMEOUTS
 
     @contextmanager
@@ -50,10 +51,10 @@ class RowWriter:
     def has_written_since(self, started: float) -> bool:
         return any(at > started for at in self.acknowledged.copy().values())
 
-    def list_lost_rows(self, host: str) -> list[int]:
-        """Return the acknowledged IDs that the primary does not have."""
+    def list_lost_rows(self) -> list[int]:
+        """Return the acknowledged IDs that the primary does not have, through the host of the last acknowledged row."""
         expected = self.acknowledged.copy()
-        with self._connect(host) as connection:
+        with self._connect(self._last_host) as connection:
             stored = {row[0] for row in connection.execute("select id from writes")}
         return sorted(expected.keys() - stored)
 
@@ -64,13 +65,15 @@ class RowWriter:
         ids = count(1)
         hosts = cycle(self._hosts)
         while not stop.wait(PERIOD_SECONDS):
+            host = next(hosts)
             try:
-                with self._connect(next(hosts)) as connection:
+                with self._connect(host) as connection:
                     connection.execute("create table if not exists writes (id bigint primary key)")
                     while not stop.wait(PERIOD_SECONDS):
                         row_id = next(ids)
                         started = time.time()
                         connection.execute("insert into writes values (%s)", (row_id,))
+                        self._last_host = host
                         self.acknowledged[row_id] = started
             except psycopg.Error as error:
                 self.errors.append(f"{time.strftime('%X')} {error}")

@@ -89,8 +89,7 @@ def take_over(soak: Soak) -> None:
 def _add_spare_server(soak: Soak) -> str:
     node = soak.model.spare
     enable_ufw(node)
-    (soak.user.home / "policy.json").write_text('{"reboot": true}')
-    command = f"fairlead node add {node} --cluster {CLUSTER} --node-policy policy.json {INSTALL_OPTIONS}"
+    command = f"fairlead node add {node} --cluster {CLUSTER} {INSTALL_OPTIONS}"
     soak.installed.follow_firewall_advice(command)
     soak.user.run(command)
     return node
