@@ -70,7 +70,11 @@ def test_list_commands_agree_in_every_output_format(
     assert (wide[0].startswith(lines[0]), len(wide)) == (True, len(lines))
     names = fairlead(kind, "ls", "-o", "name").out.splitlines()
     assert [line.split()[line.startswith("*")] for line in lines[1:]] == names
-    assert yaml.safe_load(fairlead(kind, "ls", "-o", "yaml").out) == json.loads(fairlead(kind, "ls", "-o", "json").out)
+    # A context's remaining lifetime can change between the two commands.
+    outputs = [
+        re.sub(r'(seconds_left"?: )\d+', r"\g<1>0", fairlead(kind, "ls", "-o", name).out) for name in ("yaml", "json")
+    ]
+    assert yaml.safe_load(outputs[0]) == json.loads(outputs[1])
 
 
 def test_yaml_output_uses_block_style_for_multiline_text(fairlead: Run, cluster: str) -> None:

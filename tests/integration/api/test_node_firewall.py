@@ -19,6 +19,7 @@ def test_status_warns_until_an_apply_whose_plan_shows_the_firewall(fairlead, spe
     [warning] = list_warnings()
     for command in (("why", "lab"), ("node", "show", "lab-1")):
         assert warning.rstrip(".") in fairlead(*command, "-o", "json").out
+    monkeypatch.setattr(planning, "LATEST_EDITION", Edition.NODE_FIREWALL)
     plan = json.loads(fairlead("plan", "-f", "cluster.yaml", "-o", "json").out)
     assert [move["action"] for move in plan["moves"]] == ["configure"]
     assert any("10250" in note for note in plan["notes"])

@@ -133,4 +133,5 @@ def test_only_the_client_sends_raw_requests_to_kubernetes():
         "components/secret_rewrites/calls.py",
         "verification/etcd_reader.py",
     }
-    assert senders - transports - docker - etcd == {"kubernetes/client.py"}
+    registry = {"images/pushed_images.py"}
+    assert senders - transports - docker - etcd - registry == {"kubernetes/client.py"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.addons import INGRESS, get_enabled_addons
+from fairlead_controller.model.addons import get_enabled_addons
 from fairlead_controller.model.cluster_spec import Firewall, Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
@@ -104,8 +104,9 @@ def list_exclusion_notes(previous: Cluster | None, cluster: Cluster) -> Iterator
 
 def list_ingress_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet) -> Iterator[str]:
     """Yield a note if the ingress settings change, and older agents cannot wait until they are in effect."""
-    is_changed = previous is not None and previous.spec.spec.addons.ingress != cluster.spec.spec.addons.ingress
-    if not is_changed or cluster.edition < Edition.APPLICATION_UPTIME or INGRESS not in get_enabled_addons(cluster):
+    settings = cluster.spec.spec.addons.ingress
+    is_changed = previous is not None and previous.spec.spec.addons.ingress != settings
+    if not is_changed or settings is None or not settings.enabled or cluster.edition < Edition.APPLICATION_UPTIME:
         return
     members = (fleet.get_node(claim.node_id) for claim in fleet.list_claims(cluster.name))
     if outdated := [node.name for node in members if Capability.CONFIG_RELOADS not in node.facts.capabilities]:
