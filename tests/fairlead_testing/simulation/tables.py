@@ -21,7 +21,7 @@ from fairlead_controller.model.user import User
 from fairlead_controller.store import port
 from fairlead_controller.store.port import AssignmentVersion, Revision
 from fairlead_wire.errors import Refused
-from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
+from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason, Subject
 from fairlead_wire.security.audit_chain import AuditLine
 
 ObservationsBySubject = dict[tuple[Subject, str], Observation]
@@ -348,7 +348,8 @@ class TableObservations:
         return tuple(sorted(self.tables.observations.get(node_id, {}).values(), key=lambda item: item.identity))
 
     def put(self, node_id: str, observations: Iterable[Observation]) -> None:
-        updates = {item.identity: item for item in observations}
+        # The database has no column for the reason.
+        updates = {item.identity: replace(item, reason=ObservationReason.UNSPECIFIED) for item in observations}
         self.tables.observations[node_id] = {**self.tables.observations.get(node_id, {}), **updates}
 
     def clear(self, node_id: str) -> None:
