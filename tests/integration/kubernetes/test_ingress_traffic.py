@@ -71,6 +71,11 @@ class Site(IngressSetup):
         self.stack.callback(self.app.shutdown)
         self.install_gateway_api()
         self.objects = self.apply_objects(SETTINGS, ROUTE_KINDS)
+        service = build_object("Service", "tried", ports=[{"port": 80, "appProtocol": "grpc"}])
+        eventually(
+            lambda: "annotations" in self.request("POST", f"{SERVICES}?dryRun=All", service)["metadata"],
+            "the API server has loaded the admission policy",
+        )
         self.create_service("app", APP_PORT, POD)
         self.create_service("failing", APP_PORT, POD, STOPPED_POD, LOST_POD)
         self.create_service("empty", APP_PORT)
@@ -81,12 +86,19 @@ class Site(IngressSetup):
         office = build_ingress("default/office", "app", host="office.test")
         office["metadata"]["annotations"] = {"traefik.ingress.kubernetes.io/router.middlewares": "allow-office@file"}
         self.create_ingress(office)
-        environment = ("KUBERNETES_SERVICE_HOST=127.0.0.1", f"KUBERNETES_SERVICE_PORT={API_PORT}")
-        program = extract_program("ingress-gate", "usr/local/bin/ingress-gate")
-        self.start("gate", "env", "-i", *environment, program, "--ingress-patience=1h", "--gateway-patience=1h")
+        self.start_gate("gate", "--ingress-patience=1h", "--gateway-patience=1h")
         self.traefik = None
         self.restart_traefik()
         eventually(self.accepts_connections, "the gate opens")
+
+    def start_gate(self, name, *options):
+        """Start the gate without capabilities, as in its pod."""
+        self.network.shell("echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start")
+        environment = ("KUBERNETES_SERVICE_HOST=127.0.0.1", f"KUBERNETES_SERVICE_PORT={API_PORT}")
+        program = extract_program("ingress-gate", "usr/local/bin/ingress-gate")
+        self.start(
+            name, "setpriv", "--bounding-set=-all", "--inh-caps=-all", "env", "-i", *environment, program, *options
+        )
 
     def create_ingress(self, ingress):
         self.request("POST", "/apis/networking.k8s.io/v1/namespaces/default/ingresses", ingress)
@@ -258,12 +270,10 @@ def test_a_restarted_traefik_gets_no_connection_until_it_has_its_routes(site):
 
 
 def test_the_gate_opens_if_its_routes_were_deleted(site):
-    environment = ("KUBERNETES_SERVICE_HOST=127.0.0.1", f"KUBERNETES_SERVICE_PORT={API_PORT}")
-    program = extract_program("ingress-gate", "usr/local/bin/ingress-gate")
     # Port 80 has neither route.
     options = ("--ports=81", "--traefik=127.0.0.1:80", "--ingress-patience=100ms", "--gateway-patience=100ms")
     with site.network.call(lambda: socket.create_server(("", 81), reuse_port=True)):
-        site.start("second-gate", "env", "-i", *environment, program, *options)
+        site.start_gate("second-gate", *options)
         log = site.directory / "second-gate.log"
         eventually(lambda: "/ready/gateway" in log.read_text(), "the gate has given up")
         eventually(lambda: site.accepts_connections(81), "the port is open")

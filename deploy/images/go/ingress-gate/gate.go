@@ -3,13 +3,15 @@ package main
 // This file blocks and releases Traefik's ports, without privileges.
 //
 // Traefik listens on the wildcard address with SO_REUSEPORT. Linux prefers a socket that is bound to the packet's exact
-// address, so such a socket with a filter that drops everything receives all new connections. The client's next
-// retransmission reaches Traefik once that socket is closed. Established connections are not affected.
+// address, so such a socket receives all new connections. It drops them by requiring the highest TTL, which no routed
+// packet has. A socket filter would need CAP_NET_ADMIN on newer kernels. The client's next retransmission reaches
+// Traefik once that socket is closed. Established connections are not affected.
 
 import (
 	"context"
 	"errors"
 	"log"
+	"math"
 	"net"
 	"syscall"
 
@@ -29,7 +31,7 @@ func (g *gate) block() {
 		log.Printf("cannot list the pod's addresses: %v", err)
 	}
 	config := net.ListenConfig{Control: dropPackets}
-	config.SetMultipathTCP(false) // Its sockets do not support filters.
+	config.SetMultipathTCP(false) // Its sockets do not support a minimum TTL.
 	for _, address := range addresses {
 		network, isNetwork := address.(*net.IPNet)
 		if !isNetwork || !network.IP.IsGlobalUnicast() {
@@ -53,13 +55,16 @@ func (g *gate) release() {
 	g.listeners = nil
 }
 
-func dropPackets(_, _ string, connection syscall.RawConn) error {
+func dropPackets(network, _ string, connection syscall.RawConn) error {
+	level, option := unix.IPPROTO_IP, unix.IP_MINTTL
+	if network == "tcp6" {
+		level, option = unix.IPPROTO_IPV6, unix.IPV6_MINHOPCOUNT
+	}
 	var optionErr error
 	err := connection.Control(func(descriptor uintptr) {
-		program := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
 		optionErr = errors.Join(
 			unix.SetsockoptInt(int(descriptor), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1),
-			unix.SetsockoptSockFprog(int(descriptor), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program),
+			unix.SetsockoptInt(int(descriptor), level, option, math.MaxUint8),
 		)
 	})
 	return errors.Join(err, optionErr)
