@@ -48,7 +48,7 @@ def rotate_cluster_cas(soak: Soak) -> None:
     soak.kubectl("wait secret/robot --for=jsonpath={.data.token}")
     old = _collect_access(soak)
     old_ca = read_kubeconfig_credentials(soak.user.home / WORKLOAD_KUBECONFIG)["authority"]
-    assert soak.user.json(f"fairlead certs rotate {CLUSTER} --ca all --dry-run")["ingress_outage"]
+    assert soak.user.json(f"fairlead certs rotate {CLUSTER} --ca all --dry-run")["preview"]["ingress_outage"]
     soak.user.run(f"fairlead certs rotate {CLUSTER} --ca all --pause-before-drop --yes {CLUSTER}")
     for name, access in old.items():
         assert access.list_accepting() == access.endpoints, name
