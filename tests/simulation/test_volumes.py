@@ -6,6 +6,7 @@ import asyncio
 import shutil
 from contextvars import Context
 from dataclasses import replace
+from functools import partial
 from itertools import count
 
 import pytest
@@ -52,13 +53,18 @@ def test_crash_after_each_step(simulate, action, victim):
                 loop.call_soon(process.kill, context=Context())
                 loop.call_later(0.5, process.start, context=Context())
 
+        def notice_lost_claim(lost, node):
+            if VOLUME_NAME not in user.fleet.kubernetes.objects[VOLUMES]:
+                lost.set()
+
         for step in count():
             steps, user.fleet.on_step = count(), lambda node: None
             if action == "rollback":
+                # The volume can be deleted and created again at the same virtual time, so polling would miss it.
+                lost = asyncio.Event()
+                user.fleet.on_step = partial(notice_lost_claim, lost)
                 await user.start_volume_move()
-                await user.wait_until(
-                    lambda: VOLUME_NAME not in user.fleet.kubernetes.objects[VOLUMES], "a Lost claim", 0.001
-                )
+                await asyncio.wait_for(lost.wait(), 300)
                 await user.cancel_volume()
             else:
                 await getattr(user, f"start_volume_{action}")()
