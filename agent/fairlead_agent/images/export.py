@@ -2,7 +2,7 @@
 
 The fleet's layers are uncompressed, so `docker save` reproduces them exactly with either of Docker's image stores. The
 seed has each blob in a file. So does the containerd that runs pods, except for layers that it had already unpacked.
-The controller verifies every blob, so the agent hashes nothing. If a node lacks some of an image's blobs, the image
+The controller verifies every blob, so the agent hashes nothing. If blobs of an image are missing on a node, the image
 stays lost until another node or a user provides them.
 """
 
