@@ -11,7 +11,7 @@ from fairlead_testing.soak.cluster import APPLY, PLAN, Soak
 from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.step import Step
 
-INGRESS_RESTART_LIMITS = {Probe.PORT: 120}
+INGRESS_RESTART_LIMITS = {Probe.PORT: 90}
 """A node's port is closed while its ingress pod is replaced. Visitors use the next node."""
 OFFICE_HOST, OLD_HOST = "office.example.test", "old.example.test"
 
