@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from fairlead_agent.components.readiness import is_pod_serving
 from fairlead_agent.kubernetes.client import KubernetesApi, unless_missing
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.annotations import LOADED_AT
@@ -37,11 +38,7 @@ async def find_reload_problem(api: KubernetesApi, config_map: Mapping[str, Any])
 def _is_outdated(pod: Mapping[str, Any], config_map: str, target: str) -> bool:
     """Return whether a serving pod may have older content. Any other pod loads the current content when it starts."""
     has_volume = any(get_field(item, "configMap", "name") == config_map for item in get_list(pod, "spec", "volumes"))
-    is_ready = any(
-        (item["type"], item["status"]) == ("Ready", "True") for item in get_list(pod, "status", "conditions")
-    )
-    is_serving = is_ready and "deletionTimestamp" not in pod["metadata"]
-    return has_volume and is_serving and get_annotations(pod).get(LOADED_AT) != target
+    return has_volume and is_pod_serving(pod) and get_annotations(pod).get(LOADED_AT) != target
 
 
 async def _reload(api: KubernetesApi, collection: str, pod: Mapping[str, Any], target: str) -> bool:

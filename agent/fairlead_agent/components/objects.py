@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from fairlead_agent.components.canary import check_canary
 from fairlead_agent.components.config_reloads import find_reload_problem
 from fairlead_agent.components.field_ownership import MANAGER
 from fairlead_agent.components.http_calls import HttpCalls
@@ -74,6 +75,9 @@ class KubernetesApplier:
                 live = await self._manifests.apply(spec)
             else:
                 api = self._spec_api if marks.owner else self._api
+                is_daemon_set = spec.name.startswith("daemonset/")
+                if is_daemon_set and (blocked := await check_canary(api, spec.path, json.loads(spec.manifest))):
+                    return blocked
                 live = await api.apply(spec.path, spec.manifest, MANAGER)
         except BlockedError as error:
             return ApplyResult(False, True, str(error), unready=True)

@@ -33,7 +33,7 @@ def find_readiness_problem(live: Object, pods: Sequence[Object] = (), offline_no
     if not problem:
         return ""
     current_pods = (pod for pod in pods if not find_shutdown_time(pod))
-    pod_problem = next((reason for pod in current_pods for reason in _list_pod_problems(pod)), "")
+    pod_problem = next((reason for pod in current_pods for reason in list_pod_problems(pod)), "")
     return "; ".join(filter(None, (f"{live['kind']} {live['metadata']['name']}: {problem}", pod_problem)))
 
 
@@ -60,6 +60,11 @@ def list_suspect_nodes(live: Object, pods: Sequence[Object]) -> list[str]:
 def is_node_offline(node: Object) -> bool:
     """Return whether a Node's kubelet has stopped reporting."""
     return _get_condition(node, "Ready").get("status") == "Unknown"
+
+
+def is_pod_serving(pod: Object) -> bool:
+    """Return whether a pod is ready, and is not being deleted."""
+    return _get_condition(pod, "Ready").get("status") == "True" and "deletionTimestamp" not in pod["metadata"]
 
 
 def find_shutdown_time(pod: Object) -> str:
@@ -142,7 +147,7 @@ def _is_on_failed_node(pod: Object) -> bool:
     return [_get_condition(pod, kind).get("status") for kind in ("Ready", "ContainersReady")] == ["False", "True"]
 
 
-def _list_pod_problems(pod: Object) -> Iterator[str]:
+def list_pod_problems(pod: Object) -> Iterator[str]:
     """Yield why a pod is not scheduled or its containers are not ready."""
     if (scheduled := _get_condition(pod, "PodScheduled")).get("status") == "False":
         cause = _POST_FILTER_RESULTS.sub("", scheduled.get("message", ""))

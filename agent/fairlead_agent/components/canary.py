@@ -1,0 +1,114 @@
+"""Tests the new images of an add-on's DaemonSet in a canary pod, before any pod with host ports is replaced.
+
+Such a DaemonSet must stop a node's pod before it starts the next one, so a broken image would close that node's ports.
+The canary has no host ports and no labels, so it receives no traffic. It runs on the node of a ready pod.
+
+Every control plane agent repeats this check, and all of them share one canary. It is deleted once the DaemonSet has the
+assigned images, which is also the case after an undo.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fairlead_agent.components.readiness import build_pods_path, is_pod_serving, list_pod_problems
+from fairlead_agent.effects import ApplyResult
+from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.kubernetes.errors import ApiFailure
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
+from fairlead_wire.protocol.task import compute_digest, to_canonical_json
+
+Object = Mapping[str, Any]
+
+CANARY = "fairlead.dev/canary"
+"""The annotation with the digest of the pod template that a canary tests."""
+MAX_RESTARTS = 2
+"""The same rollout can restart the runtime or an API server, which may cause a single failure."""
+
+
+async def check_canary(api: KubernetesApi, path: str, desired: Object) -> ApplyResult | None:
+    """Return why a DaemonSet must not be applied yet, or None if it can be. Raises `ApiFailure`."""
+    if not _has_host_ports(desired) or (live := await api.get(path)) is None:
+        return None
+    collection = f"/api/v1/namespaces/{live['metadata']['namespace']}/pods"
+    canary_path = f"{collection}/{_get_canary_name(live)}"
+    canary = await api.get(canary_path)
+    if canary is not None and CANARY not in get_annotations(canary):
+        return None
+    has_new_image = not _list_images(desired) <= _list_images(live)
+    nodes = await _list_serving_nodes(api, live) if has_new_image else []
+    if canary is not None and not _is_current(canary, desired, nodes):
+        await api.delete(canary_path, gracePeriodSeconds=0)  # Its node may be unreachable.
+        canary = None
+    if not nodes:  # The images are unchanged, or there is no working pod to protect.
+        return None
+    if canary is not None:
+        return _judge_canary(canary, live)
+    try:
+        return _judge_canary(await api.create(collection, _build_canary(live, desired, nodes[0])), live)
+    except ApiFailure as failure:
+        if failure.is_temporary:
+            raise
+        return None  # The user's quota or admission policy must not block security patches.
+
+
+async def _list_serving_nodes(api: KubernetesApi, live: Object) -> list[str]:
+    pods = get_list(await api.read(build_pods_path(live)), "items")
+    return sorted(pod["spec"]["nodeName"] for pod in pods if is_pod_serving(pod))
+
+
+def _judge_canary(canary: Object, live: Object) -> ApplyResult | None:
+    # Containers are always restarted, so only a kubelet without free resources causes the phase Failed.
+    if is_pod_serving(canary) or get_field(canary, "status", "phase") == "Failed":
+        return None
+    subject = f"DaemonSet {live['metadata']['name']}"
+    name = canary["metadata"]["name"]
+    cause = next((f"; {problem}" for problem in list_pod_problems(canary)), "")
+    if any(status["restartCount"] >= MAX_RESTARTS for status in get_list(canary, "status", "containerStatuses")):
+        message = f"{subject} keeps its current pods, because the new image crashes in pod {name}{cause}"
+        return ApplyResult(False, False, message)
+    return ApplyResult(False, True, f"{subject}: testing the new image in pod {name}{cause}", unready=True)
+
+
+def _build_canary(live: Object, desired: Object, node: str) -> Object:
+    """Build a pod from the new template. It requests no resources and has no priority, so it preempts no other pod."""
+    spec = _omit(_get_pod_spec(desired), "priorityClassName")
+    containers = [_omit(container, "ports", "resources") for container in spec["containers"]]
+    owner = {"apiVersion": "apps/v1", "kind": "DaemonSet", **{key: live["metadata"][key] for key in ("name", "uid")}}
+    metadata = {
+        "name": _get_canary_name(live),
+        "annotations": {CANARY: _hash_template(desired)},
+        "ownerReferences": [owner],
+    }
+    return {"metadata": metadata, "spec": {**spec, "containers": containers, "nodeName": node}}
+
+
+def _is_current(canary: Object, desired: Object, nodes: Sequence[str]) -> bool:
+    return get_annotations(canary)[CANARY] == _hash_template(desired) and canary["spec"]["nodeName"] in nodes
+
+
+def _has_host_ports(daemon_set: Object) -> bool:
+    spec = _get_pod_spec(daemon_set)
+    ports = (port for container in spec.get("containers", ()) for port in container.get("ports", ()))
+    return not spec.get("hostNetwork") and any("hostPort" in port for port in ports)
+
+
+def _get_canary_name(daemon_set: Object) -> str:
+    return f"{daemon_set['metadata']['name']}-canary"
+
+
+def _get_pod_spec(daemon_set: Object) -> Object:
+    return get_field(daemon_set, "spec", "template", "spec") or {}
+
+
+def _list_images(daemon_set: Object) -> set[str]:
+    return {container["image"] for container in _get_pod_spec(daemon_set)["containers"]}
+
+
+def _hash_template(daemon_set: Object) -> str:
+    return compute_digest(to_canonical_json(_get_pod_spec(daemon_set)).encode())[:16]
+
+
+def _omit(fields: Object, *names: str) -> Object:
+    return {name: value for name, value in fields.items() if name not in names}
