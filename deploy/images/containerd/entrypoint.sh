@@ -7,11 +7,40 @@ cgroups=/proc/1/root/sys/fs/cgroup
 cgroup=fairlead-containerd
 open_files=1048576
 
+# Runs one container with the programs in the directory $1, under a temporary containerd.
+run_test_container() (
+    PATH=$1:$PATH
+    directory=$(mktemp -d)
+    mkdir "$directory/rootfs"
+    printf '%s\n' 'version = 3' 'imports = []' \
+        'disabled_plugins = ["io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.grpc.v1.cri"]' \
+        >"$directory/config.toml"
+    containerd --config "$directory/config.toml" --root "$directory/root" --state "$directory/state" \
+        --address "$directory/socket" --log-level fatal &
+    trap 'kill -KILL $! 2>/dev/null || true' EXIT
+    timeout 10 sh -c 'until [ -S "$0" ]; do sleep 0.05; done' "$directory/socket" &&
+        timeout -s KILL 20 ctr --address "$directory/socket" run --rm --null-io --seccomp --cgroup "/$cgroup-test" \
+            --mount "type=bind,src=$1,dst=/bin,options=rbind:ro" --rootfs "$directory/rootfs" "${directory##*.}" /bin/ctr --version
+)
+
+# containerd runs runc and the shim only for a new container, so its health check would not notice a broken build.
+# A host on which the installed programs fail the same test must still get patches.
+test_new_programs() {
+    [ -e "$home/bin/runc" ] || return 0
+    if is_installed runc && is_installed containerd-shim-runc-v2; then return; fi
+    if ! error=$(run_test_container /programs/bin 2>&1) && run_test_container "$home/bin"; then
+        echo "Error: the new runc and containerd cannot start a container, and were not installed: $error" >&2
+        exit 1
+    fi
+}
+
+is_installed() { cmp -s "/programs/bin/$1" "$home/bin/$1"; }
+
 # A rename leaves running shims their old program.
 install_programs() {
-    # containerd runs these only for a new pod, so its health check would not notice a broken build.
     /programs/bin/runc --version >/dev/null
     /programs/bin/containerd-shim-runc-v2 -v >/dev/null
+    test_new_programs
     for program in /programs/bin/* /usr/local/lib/cni/*; do
         target=$home/${program#"${program%/*/*}"/}
         cmp -s "$program" "$target" || { install -D "$program" "$target.new"; mv "$target.new" "$target"; }
