@@ -9,7 +9,7 @@ import pytest
 from fairlead_testing.seeds import get_seed
 from fairlead_testing.soak.cluster import Soak
 from fairlead_testing.soak.history import History, list_failures
-from fairlead_testing.soak.preparation import run_soak_lab
+from fairlead_testing.soak.preparation import install_with_application, provide_fairlead, run_soak_lab
 from fairlead_testing.soak.runner import StepRecord, format_table, run_step, write_failed_requests
 from fairlead_testing.soak.step import Step, order_steps
 from fairlead_testing.soak.steps import STEPS
@@ -40,7 +40,7 @@ def summary(request: pytest.FixtureRequest) -> Summary:
 @pytest.fixture(scope="module")
 def soak() -> Iterator[Soak]:
     print(f"\nFAIRLEAD_SEED={SEED}")
-    with run_soak_lab() as running:
+    with run_soak_lab(provide_fairlead, install_with_application) as running:
         yield running
 
 

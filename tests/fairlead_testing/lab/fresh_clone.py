@@ -28,14 +28,14 @@ def open_fresh_clone(lab, directory):
         open_workstation(lab, lambda home: shutil.copytree(clone, home / "clone")) as user,
         forward_into(upstream, lab.nodes[0]),
     ):
-        _trust_local_cas(lab.nodes[0])
+        trust_local_cas(lab.nodes[0])
         for node in lab.nodes:
             run_on_server(node, f"ip route replace {PROVIDER_CIDR} dev eth0")
         mirrors = shlex.join(f"{name}={url}" for name, url in upstream.environment.items())
         yield InstalledCluster(lab, user), f"{mirrors} clone/install.sh"
 
 
-def _trust_local_cas(node):
+def trust_local_cas(node):
     """Copy this machine's additional CA certificates, which a server needs behind the same TLS proxy."""
     if any(LOCAL_CA_DIRECTORY.glob("*.crt")):
         docker.run("cp", f"{LOCAL_CA_DIRECTORY}/.", f"{node}:{LOCAL_CA_DIRECTORY}")

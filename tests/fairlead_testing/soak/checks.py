@@ -54,11 +54,11 @@ def read_stored_keys(soak: Soak) -> set[str]:
 
 def _list_other_versions(soak: Soak) -> list[str]:
     """Return the components that have an image of another release, or that emulate a version."""
-    release = catalog.get_kubernetes_release(soak.model.version)
+    images = {**catalog.get_kubernetes_release(soak.model.version).images, **soak.model.images}
     return [
         f"{node}: {container['Config']['Image']}"
         for node in soak.model.members
         for component, container in soak.inspect_components(node).items()
-        if container["Config"]["Image"].partition("-build.")[0] != release.get_image(component)
+        if container["Config"]["Image"].partition("-build.")[0] != images[component]
         or any("emulated-version" in argument for argument in container["Args"])
     ]

@@ -54,6 +54,8 @@ class Model:
     members: list[str]
     controller: str
     version: str = PREVIOUS_VERSION
+    images: dict[str, str] = field(default_factory=dict)
+    """The references of the components that do not have their pinned version, by name."""
     site_version: int = 1
     acknowledged: list[Request] = field(default_factory=list)
     snapshot_before_upgrade: tuple[str, float] = ("", 0)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -19,12 +19,16 @@ from fairlead_testing.soak.workload import WRITES_NAMESPACE, Workload
 
 
 @contextmanager
-def run_soak_lab() -> Iterator[Soak]:
-    """Run the installation, its services and its workload. FAIRLEAD_KEEP_LABS keeps the lab, and reuses a kept one."""
-    with open_workstation(LAB, provide_fairlead, has_jump_host=False) as user:
+def run_soak_lab(provide: Callable[[Path], None], install: Callable[[Soak], None]) -> Iterator[Soak]:
+    """Run the installation, its services and its workload. FAIRLEAD_KEEP_LABS keeps the lab, and reuses a kept one.
+
+    `provide` fills the user's home directory, and `install` leaves a cluster with the application.
+    """
+    with open_workstation(LAB, provide, has_jump_host=False) as user:
         soak = Soak(user)
         if not soak.is_prepared:
-            install_previous_version(soak)
+            install(soak)
+            soak.save_model()
         host = str(network.require_addresses(LAB).host)
         with run_s3_server(host, LAB.directory, is_persistent=True) as s3, run_receivers(host) as receivers:
             # Without destinations, a kept lab forgets the open incidents of the previous run.
@@ -36,9 +40,6 @@ def run_soak_lab() -> Iterator[Soak]:
             (user.home / "credentials").write_text(s3.credentials_file.read_text())
             options = f"--endpoint {s3.endpoint} --credentials-file credentials"
             user.run(f"fairlead backup set-s3 {s3.build_url('fleet')} {options}")
-            if not soak.is_prepared:
-                _deploy_application(soak)
-                soak.save_model()
             soak.workload = Workload(soak.list_addresses(), soak.issue_workload_kubeconfig())
             with soak.workload.run():
                 soak.wait_for_workload()
@@ -60,11 +61,14 @@ def install_previous_version(soak: Soak) -> None:
     soak.installed.install(f"fairlead install --bundle {PREVIOUS_VERSION}.tar")
 
 
-def _deploy_application(soak: Soak) -> None:
+def install_with_application(soak: Soak, version: str = PREVIOUS_VERSION, directory: str = "") -> None:
+    """Install the cluster and the application. `directory` is the path prefix of the CLI and of its bundle."""
+    install = f"{directory}fairlead install --bundle {directory}{version}.tar"
+    soak.model.version = version
+    soak.installed.install(install)
     soak.publish_site()
     soak.edit_spec(charts=[{"name": application.SITE, "namespace": "default", "chart": "site.tgz"}])
-    images = f"--images-only --bundle {PREVIOUS_VERSION}.tar"
-    soak.user.run(f"fairlead install {soak.model.controller} {images} {INSTALL_OPTIONS}")
-    soak.user.run(APPLY)
+    soak.user.run(f"{install} {soak.model.controller} --images-only {INSTALL_OPTIONS}")
+    soak.user.run(directory + APPLY)
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": WRITES_NAMESPACE}}
     soak.apply_objects(namespace, SECRET, application.build_budget(1), *application.build_store_objects())
