@@ -115,6 +115,21 @@ def test_a_patch_from_after_the_backup_is_not_downgraded() -> None:
     assert choose_release("v1.37.2", backup.cluster, (), running=reported) == patched
 
 
+def test_a_kubernetes_patch_from_after_the_backup_is_not_downgraded() -> None:
+    running = create_world(2, 1)
+    backup = deepcopy(running)
+    running.apply(kubernetes="v1.37.90", controlPlane={"count": 1}, workers={})
+    running.run()
+
+    evidence = collect_evidence(backup, running, ["lab-1", "lab-2"])
+    recovered = recover_fleet(evidence)
+    world = adopt(backup, running, evidence, recovered)
+    [line] = list_removals(world.snapshot(), evidence.ahead, recovered.witnesses)
+    assert "1.37.90" in line
+    world.cluster = running.cluster
+    assert list_removals(world.snapshot(), evidence.ahead, recovered.witnesses) == ()
+
+
 def test_a_pod_cidr_outside_the_outdated_network_is_reported() -> None:
     running = World((build_node(1), build_node(2)), build_cluster(workers={}, network={"pods": "10.244.0.0/23"}))
     running.run()

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import NodeRecovery, NodeRole
+from fairlead_controller.plan.catalog import VERSIONED_COMPONENTS
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
@@ -76,6 +77,16 @@ def _list_downgrades(node_diff: NodeDiff) -> Iterator[str]:
     for name, version in list_running_versions(node_diff.current).items():
         if name in desired and find_newest_patch(desired[name], [version]) != desired[name]:
             yield f"downgrade {name} from {version} to {desired[name]}"
+    for task in node_diff.current.tasks:
+        if task.component in VERSIONED_COMPONENTS and (replacement := node_diff.desired.find_task(task.component)):
+            running = _get_kubernetes_version(task.image)
+            planned = _get_kubernetes_version(replacement.image)
+            if find_newest_patch(planned, [running]) != planned:
+                yield f"downgrade Kubernetes from {running} to {planned}"
+
+
+def _get_kubernetes_version(image: str) -> str:
+    return strip_build_tag(image).rpartition(":v")[2]
 
 
 def _list_object_losses(node_diff: NodeDiff) -> Iterator[str]:
