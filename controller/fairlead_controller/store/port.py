@@ -55,11 +55,12 @@ class Revision:
 
 @dataclass(frozen=True)
 class RevisionSummary:
-    """The number, acceptance time and Kubernetes version of a stored revision."""
+    """The number, acceptance time, Kubernetes version and image pins of a stored revision."""
 
     number: int
     accepted_at: float
     kubernetes: str
+    image_pins: ImagePins = field(default_factory=dict)
 
 
 @dataclass(slots=True)

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from fairlead.api.v1 import clusters_pb2
+from fairlead_cli import contexts
+from fairlead_cli.install.access import FleetAccess
 from fairlead_controller.plan import catalog
 from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_testing.controller.api_server import ThreadedServer, run_threaded_server
@@ -38,7 +42,7 @@ def beside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Threaded
 
 def import_image(beside: ThreadedServer, reference: str, build: str) -> str:
     """Add a build of an image to the fleet, and return its build tag."""
-    image = build_fleet_image(reference, build=build)
+    image = replace(build_fleet_image(reference, build=build), put_at=beside.server.clock.now())
 
     async def add_image() -> None:
         beside.server.fake_images.add_images(image)
@@ -106,6 +110,51 @@ def test_undo_returns_to_the_previous_build_or_reports_that_it_is_missing(beside
     import_image(beside, API_PROXY, "3")
     assert fairlead("images", "rm", new, "--force").code == 0
     fairlead("rollout", "undo", cluster, "--yes").expect_error(new, "fairlead bundle import")
+
+
+def update_api_proxy(fairlead: Run, cluster: str) -> None:
+    """Roll out the fleet's build with the request of `fairlead update`."""
+    update = clusters_pb2.VersionUpdate(cluster=f"clusters/{cluster}", rebuilt_images=[catalog.API_PROXY])
+    access = FleetAccess("", context=contexts.find("test"))
+    access.call(lambda client: client.clusters.ApplyCluster, clusters_pb2.ApplyClusterRequest(update=update))
+    assert fairlead(*APPLY).code == 0  # waits for the rollout
+
+
+@pytest.fixture
+def reverted(beside, fairlead: Run, cluster: str) -> str:
+    """The build tag of an update that was undone."""
+    build = import_image(beside, API_PROXY, "2")
+    update_api_proxy(fairlead, cluster)
+    assert fairlead("rollout", "undo", cluster, "--yes").code == 0
+    return build
+
+
+def test_a_reverted_build_stays_out_until_an_update(fairlead: Run, cluster: str, spec: Path, reverted: str) -> None:
+    spec.write_text(f"{spec.read_text()}  upgrades: {{drain: false}}\n")
+    assert fairlead(*APPLY).code == 0
+    assert reverted not in list_running_images(fairlead)
+    plan = read_json(fairlead, *PLAN)
+    assert (plan["unchanged"], list_warnings(fairlead)) == (True, [])
+    assert API_PROXY in " ".join(plan["notes"])
+
+    update_api_proxy(fairlead, cluster)
+    assert reverted in list_running_images(fairlead)
+
+
+def test_a_later_import_replaces_a_reverted_build(beside, fairlead: Run, reverted: str) -> None:
+    for build in ("3", "2"):
+        new = import_image(beside, API_PROXY, build)
+        assert [change["new_image"] for change in read_json(fairlead, *PLAN)["image_changes"]] == [new]
+
+
+def test_the_undo_of_a_spec_change_does_not_keep_its_builds_out(
+    beside, fairlead: Run, cluster: str, spec: Path
+) -> None:
+    new = import_image(beside, API_PROXY, "2")
+    spec.write_text(f"{spec.read_text()}  upgrades: {{drain: false}}\n")
+    assert fairlead(*APPLY).code == 0
+    assert fairlead("rollout", "undo", cluster, "--yes").code == 0
+    assert [change["new_image"] for change in read_json(fairlead, *PLAN)["image_changes"]] == [new]
 
 
 def test_a_stopped_registry_changes_no_pin(beside, fairlead: Run, cluster: str) -> None:

@@ -17,6 +17,7 @@ from fairlead_controller.api.actions.encryption_changes import preview_encryptio
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.fleet_state.activities import check_effects
+from fairlead_controller.fleet_state.reverted_builds import read_held_pins
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins
@@ -33,6 +34,7 @@ from fairlead_controller.plan.desired.image_pins import (
     patch_release,
     record_versions,
 )
+from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact.network import (
     list_exclusion_notes,
     list_firewall_notes,
@@ -132,6 +134,9 @@ async def compute_plan(
     image_pins = undo_of.image_pins if undo_of else _choose_image_pins(deps, source, newest)
     is_undo = undo_of is not None
     kept = undo_of or (newest if _is_patch_update(source, newest) else None)
+    if newest is not None and kept is None:
+        image_pins, held_notes = await _exclude_reverted_builds(deps, source, newest, image_pins)
+        source = replace(source, notes=(*source.notes, *held_notes))
     edition = kept.edition if kept else LATEST_EDITION
     releases = await _read_release_inputs(deps, newest, source.spec, chart_hooks, is_undo)
     if source.revision:  # An update must not repeat the hooks of a failed Helm release.
@@ -330,6 +335,23 @@ def _choose_image_pins(deps: ApiDependencies, source: SpecSource, newest: Cluste
     return record_versions(
         release, keep_builds(release, pins, newest, source.rebuilt) if newest and is_update else pins
     )
+
+
+async def _exclude_reverted_builds(
+    deps: ApiDependencies, source: SpecSource, newest: Cluster, pins: ImagePins
+) -> tuple[ImagePins, list[str]]:
+    """Return the pins with the running builds in place of those that an undo has reverted, and a note about them."""
+    held = await read_held_pins(deps.store, newest, deps.images.get_platform_images)
+    images = catalog.get_cluster_release(newest).images
+    requested = {images[name] for name in images.keys() & source.rebuilt}
+    held = {reference: ids for reference, ids in held.items() if reference in pins and reference not in requested}
+    if not held:
+        return pins, []
+    note = (
+        f"The cluster keeps its builds of {join_names(sorted(held))}, because the newer builds were rolled back. To "
+        f"replace them, run `fairlead update {newest.name}` with `--rebuild` or `--bundle FILE`."
+    )
+    return {**pins, **held}, [note]
 
 
 def _build_candidate(

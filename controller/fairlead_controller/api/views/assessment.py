@@ -13,6 +13,7 @@ from fairlead_controller.api.views.pending_nodes import list_waiting_servers
 from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.fleet_state.reboot_window import read_last_event
+from fairlead_controller.fleet_state.reverted_builds import read_held_pins
 from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
@@ -80,6 +81,7 @@ async def load_cluster_facts(deps: ApiDependencies, assessment: ClusterAssessmen
         volumes=await load_volume_status(deps, state.cluster),
         join_errors=dict(deps.join_findings.errors),
         lookup_image=images.get_platform_images if images.registry and not images.recovering else None,
+        held_pins=await read_held_pins(deps.store, state.cluster, images.get_platform_images),
         ca_expiries=read_ca_expiries(state.pki),
         applications=deps.applications.get_status(state.cluster.name),
         reboot_window_event=window_event,

@@ -10,7 +10,7 @@ from fairlead_controller.model.applications import ApplicationStatus
 from fairlead_controller.model.backups.node_backups import MissingControllerImage, NodeBackupStatus
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import BackupStatus
-from fairlead_controller.model.cluster_state import Cluster, ClusterState, NodeObservations
+from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins, NodeObservations
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerBackupStatus, ControllerDisk
 from fairlead_controller.model.event import Event
@@ -69,13 +69,15 @@ class ClusterFacts(HealthFacts):
     """The inputs of a cluster's warnings.
 
     `join_errors` has the failed preflight checks by node ID. `lookup_image` is None while the fleet's registry is
-    disabled or being refilled. `ca_expiries` has the Unix time at which each CA expires.
+    disabled or being refilled. `ca_expiries` has the Unix time at which each CA expires. `held_pins` are the pins
+    that the next apply keeps, because an undo has reverted the newer builds.
     """
 
     now: float
     volumes: VolumeStatus = field(default_factory=VolumeStatus)
     join_errors: Mapping[str, Sequence[Finding]] = field(default_factory=dict)
     lookup_image: ImageLookup | None = None
+    held_pins: ImagePins = field(default_factory=dict)
     ca_expiries: Mapping[KeyName, float] = field(default_factory=dict)
     applications: ApplicationStatus = field(default_factory=ApplicationStatus)
     has_errors: bool = False

@@ -70,7 +70,7 @@ def _compare_builds(facts: ClusterFacts) -> tuple[set[ImageUse], set[ImageUse]]:
         return set(), set()
     release = catalog.get_cluster_release(cluster)
     pins = cluster.image_pins
-    next_pins = choose_pins(release, cluster, lookup)
+    next_pins = {**choose_pins(release, cluster, lookup), **facts.held_pins}
     unserved = _find_unserved_pins(release, pins, lookup)
     if next_pins.items() <= pins.items() and not unserved:  # the usual case, which needs no look at the nodes
         return set(), set()

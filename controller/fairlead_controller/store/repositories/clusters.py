@@ -97,9 +97,12 @@ class SqlClusters(Repository):
         return self._rows_to_cluster(row, revision_row)
 
     def list_revisions(self, name: str) -> list[RevisionSummary]:
-        query = select(RevisionRow.number, RevisionRow.accepted_at, RevisionRow.spec_json)
+        query = select(RevisionRow.number, RevisionRow.accepted_at, RevisionRow.spec_json, RevisionRow.image_pins_json)
         rows = self._session.exec(query.where(RevisionRow.cluster == name).order_by(col(RevisionRow.number).desc()))
-        return [RevisionSummary(number, at, json.loads(spec)["spec"]["kubernetes"]) for number, at, spec in rows]
+        return [
+            RevisionSummary(number, at, json.loads(spec)["spec"]["kubernetes"], json.loads(pins))
+            for number, at, spec, pins in rows
+        ]
 
     def remove_revisions(self, name: str, numbers: Collection[int]) -> None:
         for number in numbers:
