@@ -24,6 +24,7 @@ from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.images.build_tags import add_build_tag, has_build_tag, strip_build_tag
 from fairlead_wire.images.platforms import AMD64, ARM64
 from fairlead_wire.images.references import normalize_reference
+from fairlead_wire.images.versions import get_series
 from fairlead_wire.protocol.task_images import list_addon_images
 
 RELEASE = catalog.get_kubernetes_release("v1.37.2")
@@ -215,6 +216,16 @@ def test_an_empty_registry_changes_no_node_and_names_the_bundle(fleet: FakeFleet
         import_images(restored, platform=platform)
     accept_revision(world, restored)
     assert (world.plan(), list_warnings(world, restored)) == ((), [])
+
+
+def test_the_remedy_for_missing_builds_names_the_clusters_patches(fleet: FakeFleetImages) -> None:
+    world = create_cluster(fleet)
+    patch = f"{get_series(RELEASE.versions['etcd'])}.90"
+    patched = catalog.get_patched_release(RELEASE.version, {"etcd": patch})
+    fleet.add_images(build_fleet_image(patched.get_image(catalog.ETCD)))
+    world.cluster = replace(world.cluster, image_pins=choose_pins(patched, None, fleet.get_platform_images))
+    [concern] = list_cluster_warnings(world.snapshot(), "images-missing", lookup_image=lambda _: {})
+    assert f"--with=etcd={patch}" in concern.cure
 
 
 def test_an_addon_never_names_a_mix_of_builds_that_the_fleet_does_not_serve(fleet: FakeFleetImages) -> None:

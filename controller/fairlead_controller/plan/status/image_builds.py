@@ -21,6 +21,7 @@ from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.references import to_familiar_name
+from fairlead_wire.images.versions import format_version_options
 from fairlead_wire.protocol.usage import DOCKER, MAX_SPARE_IMAGE_DISK_USAGE
 
 # The subjects of the warnings.
@@ -52,12 +53,15 @@ def check_missing_builds(facts: ClusterFacts) -> Iterator[Concern]:
         cluster = facts.cluster
         platforms = join_names(sorted({platform for _, platform in missing}))
         version = cluster.spec.spec.kubernetes
+        remedy = f"Run `fairlead bundle import FILE` with the bundle of Kubernetes {version} for {platforms}."
+        if patches := format_version_options(catalog.get_cluster_release(cluster).versions, version):
+            remedy += f" A new bundle needs these options of `fairlead bundle create`: `{' '.join(patches)}`."
         yield Concern(
             (),
             MISSING_IMAGES,
             f"The fleet's registry is missing image builds that cluster {cluster.name} uses: {_join_images(missing)}.",
             "Running nodes are not affected, but new nodes cannot pull these images.",
-            f"Run `fairlead bundle import FILE` with the bundle of Kubernetes {version} for {platforms}.",
+            remedy,
         )
 
 
