@@ -1,4 +1,4 @@
-"""Moves the pinned versions in this checkout to their newest patches, and prints a report in Markdown.
+"""Moves the pinned versions in this checkout to their newest published patches, and prints a report in Markdown.
 
     make update-pins
     make update-pins ARGS='runc traefik'
@@ -27,28 +27,31 @@ from fairlead_cli.builder.kubernetes_releases import KUBERNETES, get_minor_versi
 from fairlead_cli.builder.recipe import Download, GoBinary, RecipeCatalog, load_recipes
 from fairlead_cli.builder.upstream.download import fetch_checksum
 from fairlead_cli.builder.upstream.locations import read_locations
+from fairlead_cli.builder.upstream.publication import select_published_patches
 from fairlead_cli.builder.upstream.pull import fetch_index_digest
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.shipped_files import ROOT
 from fairlead_wire.errors import FairleadError, Invalid
-from fairlead_wire.images.patch_listing import list_module_versions
+from fairlead_wire.images.patch_listing import PatchListing, list_module_versions, select_newer_patches
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS, get_architecture
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.images.versions import PROGRAMS, find_newest_patch, get_pinned_versions
 
 VERSIONS = Path("proto/fairlead_wire/images/versions.toml")
 REQUIREMENTS_PAGE = Path("docs/getting-started/requirements.md")
+LOOKUP_SECONDS = 60.0
 MOVING_TAG = ":latest"
 NEXT_STEPS = 'Before you merge these changes, follow "Update the pinned versions" in deploy/images/README.md.'
 
 
 @dataclass
 class Report:
-    """The lines about changes, about newer patches that require a manual update, and about failures."""
+    """The lines about changes, about newer patches that were not taken, and about failures."""
 
     changed: list[str] = field(default_factory=list)
     manual: list[str] = field(default_factory=list)
+    unpublished: list[str] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
 
     @contextmanager
@@ -61,7 +64,12 @@ class Report:
 
     def format(self) -> str:
         """Return the report as Markdown."""
-        sections = {"Changed": self.changed, "Require a manual update": self.manual, "Failed": self.failed}
+        sections = {
+            "Changed": self.changed,
+            "Require a manual update": self.manual,
+            "Tagged, but not published": self.unpublished,
+            "Failed": self.failed,
+        }
         parts = ["\n- ".join([f"## {title}\n", *lines]) for title, lines in sections.items() if lines]
         if self.changed:
             parts.append(NEXT_STEPS)
@@ -90,6 +98,20 @@ def update_pins(root: Path, programs: Collection[str], cache: BuildCache, step: 
     return report
 
 
+def _choose_patch(program: str, current: str, available: Sequence[str], report: Report) -> str:
+    """Return the newest patch whose images and files are published. Returns `current` if that cannot be checked."""
+    tagged = select_newer_patches(current, available)
+    if not tagged:
+        return current
+    listing = select_published_patches(PatchListing({program: tagged}), get_pinned_versions(), LOOKUP_SECONDS)
+    newest = find_newest_patch(current, listing.newer.get(program, ()))
+    if listing.failures:
+        report.failed.append(f"{program}: {listing.failures[program]}")
+    elif newest != tagged[0]:
+        report.unpublished.append(f"{program} {tagged[0]}")
+    return newest
+
+
 def _move_program(
     root: Path, program: str, available: Sequence[str], cache: BuildCache, step: StepReporter, report: Report
 ) -> dict[str, str]:
@@ -99,7 +121,7 @@ def _move_program(
     for name, module in recipes.modules.items():
         if strip_release_suffix(name) != program:
             continue
-        newest = find_newest_patch(module.version, available)
+        newest = _choose_patch(program, module.version, available, report)
         if newest == module.version:
             continue
         with report.record_failure(f"{program} {newest}"):
@@ -115,7 +137,7 @@ def _add_kubernetes_patches(root: Path, available: Sequence[str], report: Report
     """Add the newest patch of each supported minor version as a tested release. The default release stays the same."""
     recipes = load_recipes(root)
     for tested in {get_minor_version(release): release for release in recipes.releases}.values():
-        release = f"v{find_newest_patch(tested.removeprefix('v'), available)}"
+        release = f"v{_choose_patch(KUBERNETES, tested.removeprefix('v'), available, report)}"
         with report.record_failure(f"Kubernetes {release}"):
             add_release.add_pins(recipes, release, "", add_release.install_go)
             entry = add_release.format_catalog_entry(recipes, release)

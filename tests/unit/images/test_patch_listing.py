@@ -7,8 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE
-from fairlead_cli.update import tag_listing
+from fairlead_cli.builder.upstream import tag_listing
 from fairlead_cli.update.published import TOTAL_SECONDS, find_published_patches
 from fairlead_testing.images.module_proxy import publish_versions, use_module_proxy
 from fairlead_testing.images.upstream_server import run_upstream_server
@@ -25,7 +24,8 @@ TRAEFIK = "docker.io/library/traefik"
 def server(tmp_path, monkeypatch):
     with run_upstream_server(tmp_path / "served") as running:
         use_module_proxy(monkeypatch, running.url)
-        monkeypatch.setenv(REGISTRY_MIRROR_VARIABLE, running.url)
+        for name, value in running.environment.items():
+            monkeypatch.setenv(name, value)
         monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
         yield running
 
@@ -105,6 +105,8 @@ def serve_tags(server, repositories, limited=0, retry_after="0"):
         url = urlsplit(request.path)
         if url.path == "/token":
             return 200, {}, b'{"token": "anonymous"}'
+        if not url.path.startswith("/v2/"):
+            return None
         if request.headers["Authorization"] != "Bearer anonymous":
             return 401, {"WWW-Authenticate": f'Bearer realm="{server.url}/token",service="registry"'}, b""
         if next(limits, None) is not None:
@@ -130,10 +132,38 @@ def test_a_patch_needs_all_its_upstream_images(server):
         "quay.io/metallb/speaker": [],
     }
     serve_tags(server, repositories)
-    published = {"kubernetes": ("1.37.3",), "traefik": ("3.8.2", "3.8.1"), "etcd": ("3.7.4",), "runc": ("1.5.4",)}
+    for patch in ("v1.37.3", "v1.37.4"):
+        for name in ("kubernetes-node-linux-amd64.tar.gz", "bin/linux/amd64/kubectl"):
+            server.publish_file(f"https://dl.k8s.io/release/{patch}/{name}", b"")
+    published = {"kubernetes": ("1.37.3",), "traefik": ("3.8.2", "3.8.1"), "etcd": ("3.7.4",), "restic": ("0.18.2",)}
     tagged = {"kubernetes": ("1.37.4", "1.37.3"), "traefik": ("3.8.3", "3.8.2", "3.8.1"), "metallb": ("0.16.3",)}
     listing = PatchListing(published | tagged, {"helm": "Failed."})
     assert find_published_patches(listing, VERSIONS) == PatchListing(published, {"helm": "Failed."})
+
+
+def test_a_patch_needs_its_released_files_and_a_failing_site_is_named(server):
+    server.publish_file(f"https://{RUNC}/releases/download/v1.5.4/runc.amd64", b"", "runc.sha256sum")
+    server.serve("/get.helm.sh/helm-v4.3.4-linux-arm64.tar.gz.sha256", b"0" * 64 + b"\n")
+    server.statuses["/github.com/containerd/"] = 429
+    tagged = {"runc": ("1.5.5", "1.5.4"), "helm": ("4.3.5", "4.3.4"), "containerd": ("2.4.4",)}
+    result = find_published_patches(PatchListing(tagged), VERSIONS)
+    assert (result.newer, set(result.failures)) == ({"runc": ("1.5.4",), "helm": ("4.3.4",)}, {"containerd"})
+
+
+def test_a_full_page_without_a_link_is_continued(server, monkeypatch):
+    monkeypatch.setattr(tag_listing, "PAGE_SIZE", 2)
+    server.serve(f"/v2/{TRAEFIK}/tags/list?n=2", b'{"tags": ["latest", "v3.8.0"]}')
+    server.serve(f"/v2/{TRAEFIK}/tags/list?n=2&last=v3.8.0", b'{"tags": ["v3.8.1"]}')
+    assert list_traefik_failures() == []
+
+
+def test_a_redirect_may_drop_the_query_as_on_registry_k8s_io(server, monkeypatch):
+    monkeypatch.setattr(tag_listing, "PAGE_SIZE", 2)
+    backend = "/v2/backend/etcd/tags/list?rid=1"
+    server.serve(backend, b'{"tags": ["3.7.4-0", "v3.7.4"]}')
+    server.intercept = lambda request: None if request.path == backend else (307, {"Location": backend}, b"")
+    result = find_published_patches(PatchListing({"etcd": ("3.7.5", "3.7.4")}), VERSIONS)
+    assert result == PatchListing({"etcd": ("3.7.4",)})
 
 
 def test_a_failing_registry_drops_only_its_program(server):

@@ -41,6 +41,9 @@ class Checkout:
         step = StepReporter("pins", ignore_progress, float)
         return update_pins.update_pins(self.root, programs, BuildCache(self.root.parent / "cache"), step)
 
+    def publish_tags(self, name: str, *tags: str) -> None:
+        self.upstream.serve(f"/v2/registry.k8s.io/{name}/tags/list?n=1000", json.dumps({"tags": tags}).encode())
+
     def read(self, path: Path | str) -> str:
         return (self.root / path).read_text(encoding="utf-8")
 
@@ -81,8 +84,8 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Checko
         yield fake
 
 
-def test_program_moves_to_the_newest_final_patch_and_a_missing_checksum_is_named(checkout: Checkout) -> None:
-    checkout.available["runc"] = ["1.5.9", "1.5.99", "1.5.100-rc.1", "1.6.0"]
+def test_program_moves_to_the_newest_published_patch_and_a_missing_checksum_is_named(checkout: Checkout) -> None:
+    checkout.available["runc"] = ["1.5.9", "1.5.99", "1.5.100", "1.5.101-rc.1", "1.6.0"]
     checksum = checkout.upstream.publish_file(RUNC.format("amd64"), b"runc", "runc.sha256sum")
     before = checkout.read_versions()
     report = checkout.update("runc")
@@ -92,10 +95,12 @@ def test_program_moves_to_the_newest_final_patch_and_a_missing_checksum_is_named
     assert after["checksums"][RUNC.format("amd64")] == checksum
     assert any(line.startswith(RUNC.format("arm64")) for line in report.failed)
     assert "1.5.99" in report.format()
+    assert report.unpublished == ["runc 1.5.100"]
 
 
 def test_each_etcd_moves_in_its_own_minor_version(checkout: Checkout, tmp_path: Path) -> None:
-    checkout.available["etcd"] = ["3.6.98", "3.7.99"]
+    checkout.available["etcd"] = ["3.6.98", "3.7.99", "3.7.100"]
+    checkout.publish_tags("etcd", "3.6.98-0", "3.7.99-0")
     image = "registry.k8s.io/etcd:3.6.98-0"
     digest = checkout.upstream.publish_image(image, {"amd64": make_image(tmp_path, "amd64")})
     checkout.update("etcd")
@@ -109,17 +114,23 @@ def test_each_etcd_moves_in_its_own_minor_version(checkout: Checkout, tmp_path: 
 
 
 def test_failures_and_programs_that_need_an_edition_are_named_and_change_no_file(checkout: Checkout) -> None:
-    checkout.available = {"runc": ["1.5.99"], "registry": ["3.1.99"]}
+    checkout.available = {"runc": ["1.5.99"], "registry": ["3.1.99"], "etcd": ["3.7.99"]}
+    checkout.upstream.publish_file(RUNC.format("amd64"), b"runc", "runc.sha256sum")
+    checkout.upstream.statuses["/v2/registry.k8s.io/etcd/tags/"] = 429
     checkout.broken = "runc"
     before = checkout.read_files()
-    report = checkout.update("helm", "runc", "registry")
+    report = checkout.update("helm", "runc", "registry", "etcd")
     assert checkout.read_files() == before
-    assert [line.partition(":")[0] for line in report.failed[:2]] == ["helm", "runc 1.5.99"]
+    assert [line.partition(":")[0] for line in report.failed[:3]] == ["helm", "runc 1.5.99", "etcd"]
     assert (report.changed, report.manual) == ([], [f"registry {PROGRAMS['registry'].version} → 3.1.99"])
 
 
 def test_kubernetes_patch_becomes_a_tested_release_once_and_the_default_stays(checkout: Checkout) -> None:
-    checkout.available["kubernetes"] = ["1.36.98", "1.36.99", "1.99.0"]
+    checkout.available["kubernetes"] = ["1.36.98", "1.36.99", "1.36.100", "1.99.0"]
+    for name in ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"):
+        checkout.publish_tags(name, "v1.36.99", "v1.36.100")
+    for name in ("kubernetes-node-linux-amd64.tar.gz", "bin/linux/amd64/kubectl"):
+        checkout.upstream.publish_file(f"https://dl.k8s.io/release/v1.36.99/{name}", b"")
     checkout.update("kubernetes")
     before, after = load_recipes(ROOT), load_recipes(checkout.root)
     assert (after.release, set(after.releases)) == (before.release, {*before.releases, "v1.36.99"})

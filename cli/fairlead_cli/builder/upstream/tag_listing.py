@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Mapping, Set
 from http import HTTPStatus
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
 from fairlead_cli.builder.bounded_download import DownloadFailed
 from fairlead_cli.builder.upstream.docker_settings import DaemonSettings
@@ -36,16 +36,28 @@ class TagListClient(RegistryClient):
         query = f"n={PAGE_SIZE}"
         for _ in range(MAX_PAGES):
             content = b"".join(self.read(f"tags/list?{query}", MAX_PAGE_BYTES, "application/json"))
-            found.update(tag for tag in _parse_tags(content) if tag in wanted)
-            link = _NEXT_LINK.search(self._links)
-            if link is None or found == wanted:
+            tags = _parse_tags(content)
+            found.update(tag for tag in tags if tag in wanted)
+            if found == wanted:
                 return found
+            following = self._find_next_query(tags, query)
+            if following is None:
+                return found
+            query = following
+        raise DownloadFailed(f"the list has more than {MAX_PAGES} pages")
+
+    def _find_next_query(self, tags: list[str], query: str) -> str | None:
+        """Return the query for the page after these tags, or None at the end. A full page need not have a link."""
+        if link := _NEXT_LINK.search(self._links):
             # Behind a mirror or a redirect, the link has the host and the path of the other registry.
             try:
-                query = urlsplit(link[1]).query
+                return urlsplit(link[1]).query
             except ValueError:
                 raise DownloadFailed("the link to the next page is invalid") from None
-        raise DownloadFailed(f"the list has more than {MAX_PAGES} pages")
+        if len(tags) != PAGE_SIZE:
+            return None
+        following = urlencode({"n": PAGE_SIZE, "last": tags[-1]})
+        return None if following == query else following  # registry.k8s.io drops the query in its redirect
 
     def _send(
         self, route: Route, url: str, authorizations: Mapping[str, str], accept: str, form: bytes | None = None
