@@ -9,8 +9,9 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
+from fairlead_cli import contexts
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
-from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, announce_download
+from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, announce_download, find_route
 from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.missing_images import MissingImagesResult, find_missing_images
 from fairlead_cli.framework.options import (
@@ -26,6 +27,7 @@ from fairlead_cli.render.missing_images import format_missing_images
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_plan, has_changes
 from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import FairleadError
 
 EXIT_HAS_CHANGES = 2
 EXAMPLES = format_examples(
@@ -87,7 +89,8 @@ def print_plan(
     response, missing = run_with_client(context, fetch_plan)
     program = get_global_options(context).program
     has_remedy = any(finding.check == BUNDLE_CHECK for finding in response.findings)
-    announce_download(context, response, skip_checks or ())
+    if has_remedy and not _is_bundle_insufficient(context, response):
+        announce_download(context, response, skip_checks or ())
     images = format_missing_images(missing.response, missing.reason, file, program, with_advice=not has_remedy)
     fields = to_plain(response)
     data = {"data_deletions": fields["data_deletions"], **fields, "missing_images": missing.document}
@@ -96,3 +99,19 @@ def print_plan(
         context, get_short_name(response.cluster), source.spec_yaml, {move.node for move in response.moves}
     )
     return response
+
+
+def _is_bundle_insufficient(context: typer.Context, plan: clusters_pb2.PlanClusterResponse) -> bool:
+    """Return whether `apply` would import from a bundle file that cannot provide the plan's images."""
+    route = find_route(context)
+    if not route.bundle or "://" in route.bundle:  # a plan downloads nothing
+        return False
+    from fairlead_cli.install.access import FleetAccess  # slow to import
+    from fairlead_cli.install.added_images import order_added_images, plan_order
+
+    access = FleetAccess("", context=contexts.find(get_global_options(context).context))
+    try:
+        with plan_order(order_added_images(access, plan), route, access, "") as steps:
+            return not steps.steps
+    except FairleadError:
+        return True

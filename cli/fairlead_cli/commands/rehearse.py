@@ -7,17 +7,23 @@ from typing import Annotated
 
 import typer
 
-from fairlead.api.v1 import rehearsals_pb2
+from fairlead.api.v1 import clusters_pb2, rehearsals_pb2
 from fairlead.client.source import read_source
+from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
+from fairlead_cli.framework.bundle_check import find_route
 from fairlead_cli.framework.options import SpecFileOption, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import colorize, is_terminal, print_err
 from fairlead_cli.render.plain_values import to_plain
+from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.verification import RehearsalProblem
+from fairlead_wire.reasons import Reason
 
 TIMEOUT_SECONDS = 3600.0
 """The node may have to pull images and download a large snapshot first."""
+UPGRADE_CHECKS = ("current-revision", "removed-apis", "disruption-budgets")
+"""These checks would refuse the plan that lists the images, although they do not affect a rehearsal."""
 EXIT_FAILED = 1
 EXIT_INTERRUPTED = 130
 EXAMPLES = format_examples(
@@ -59,15 +65,42 @@ def rehearse(
     if is_terminal(sys.stderr):
         print_err("Starting a temporary control plane on the snapshot. Missing images are pulled first.")
     try:
-        response = run_with_client(
-            context, lambda client: client.call(client.rehearsals.RehearseCluster, request, TIMEOUT_SECONDS)
-        )
+        response = _rehearse_with_images(context, request)
     except KeyboardInterrupt:
         print_err("\nInterrupted. The cluster was not changed. The node removes its temporary containers.")
         raise typer.Exit(EXIT_INTERRUPTED) from None
     print_result(output, to_plain(response), lambda: format_rehearsal(response))
     if not response.passed:
         raise typer.Exit(EXIT_FAILED)
+
+
+def _rehearse_with_images(
+    context: typer.Context, request: rehearsals_pb2.RehearseClusterRequest
+) -> rehearsals_pb2.RehearseClusterResponse:
+    """Run a rehearsal. If the nodes cannot pull its images, obtain them as `apply` does and run it again."""
+    try:
+        return _submit(context, request)
+    except Refused as refusal:
+        if refusal.reason != Reason.IMAGE_NOT_PULLED or not find_route(context).is_known:
+            raise
+        from fairlead_cli.install.added_images import add_missing_images  # slow to import
+
+        query = clusters_pb2.PlanClusterRequest(source=request.source, skip_checks=UPGRADE_CHECKS)
+        plan = run_with_client(
+            context, lambda client: client.call(client.clusters.PlanCluster, query, PLAN_TIMEOUT_SECONDS)
+        )
+        if not add_missing_images(context, plan):
+            raise
+    return _submit(context, request)
+
+
+def _submit(
+    context: typer.Context, request: rehearsals_pb2.RehearseClusterRequest
+) -> rehearsals_pb2.RehearseClusterResponse:
+    response: rehearsals_pb2.RehearseClusterResponse = run_with_client(
+        context, lambda client: client.call(client.rehearsals.RehearseCluster, request, TIMEOUT_SECONDS)
+    )
+    return response
 
 
 def format_rehearsal(response: rehearsals_pb2.RehearseClusterResponse) -> str:
