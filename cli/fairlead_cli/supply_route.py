@@ -6,6 +6,7 @@ The record is on the machine that ran the installation, because it names that ma
 from __future__ import annotations
 
 import json
+import re
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -63,7 +64,7 @@ def store_route(context: Context | None, options: SupplyRoute) -> None:
         return
     route = read_route(context).override(options)
     if "?" in route.bundle:  # A signed URL is a secret, and expires. The fleet still depends on bundles.
-        route = replace(route, bundle=route.bundle.partition("?")[0])
+        route = replace(route, bundle=re.sub(r"\?[^#]*", "", route.bundle))
     with suppress(OSError, Invalid):
         write_private(_get_path(context), json.dumps(asdict(route), indent=2).encode())
 

@@ -71,10 +71,11 @@ def add_missing_images(context: typer.Context, plan: ClusterPlan) -> bool:
     access = FleetAccess(format_command(context), context=contexts.find(options.context))
     order = order_added_images(access, plan)
     then = f"{options.program} bundle import bundle.tar && {access.retry_command}"
-    with plan_order(order, find_route(context), access, then) as steps:
+    route = find_route(context)
+    with plan_order(order, route, access, then) as steps:
         if steps.changes:
             print_err(f"The spec needs {order.describe()}.\n\n{steps.format_changes()}\n")
-        run_order(steps, access)
+        run_order(steps, route, access)
     return bool(order.references)
 
 
@@ -126,10 +127,12 @@ def plan_order(order: ImageOrder, route: SupplyRoute, access: FleetAccess, then:
             yield plan
 
 
-def run_order(plan: Plan, access: FleetAccess) -> None:
-    """Run the steps of `plan_order` with a progress display."""
+def run_order(plan: Plan, route: SupplyRoute, access: FleetAccess) -> None:
+    """Run the steps of `plan_order` with a progress display, and remember a server that has built the images."""
     if plan.steps:
         run_with_display(EscapingConsole(stderr=True), plan.steps, access.retry_command)
+        if not route.bundle:
+            store_route(access.context, route)
 
 
 @contextmanager
@@ -174,7 +177,6 @@ def _open_builder(
             checks.require_no_failures(checks.check_fleet([server], fleet.fleet_id))
             images = choose_images(server, None, order.kubernetes, cast(ImageSource | None, route.source or None))
             connect_controller(images, access)
-        store_route(fleet, route)
         images = images.select(order.references, order.is_rebuild)
         if others := sorted(set(order.platforms) - set(images.platforms)):
             raise Refused(f"{server.host.name} cannot build the images for {', '.join(others)}.", advice)

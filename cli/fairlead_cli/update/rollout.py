@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import stat
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -20,16 +19,13 @@ from fairlead_cli.render.console import print_err
 from fairlead_cli.render.findings import has_errors
 from fairlead_cli.render.plans import format_plan_changes
 from fairlead_cli.render.rollouts.revisions import list_data_losses
+from fairlead_cli.update.spec_file import write_kubernetes_version
 from fairlead_cli.update.survey import Survey, UpdateOptions
-from fairlead_controller.offline.specs import read_name_and_version
 from fairlead_wire.display.log_excerpts import indent_excerpt
 from fairlead_wire.errors import FairleadError, Problem, Refused
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.images.versions import KUBERNETES
-from fairlead_wire.kubernetes.spec_text import write_setting
 from fairlead_wire.reasons import Reason
-from fairlead_wire.util.atomic_files import replace_file
-from fairlead_wire.util.text_files import read_text
 
 
 @dataclass(frozen=True)
@@ -65,7 +61,7 @@ class UpdateRollout:
                 return None
             if not yes:
                 require_consent(f"Update cluster {self.survey.cluster}?")
-            run_order(steps, self.access)
+            run_order(steps, self.options.route, self.access)
         final = self._fetch_plan(order.references)
         if final.unchanged:
             return None
@@ -122,7 +118,8 @@ class UpdateRollout:
             contained = {planned.get(normalize_reference(entry.references[0]), "") for entry in offered}
             names |= set() if self.options.only or self.options.kubernetes else contained
         rebuilt = {name: plan.images[name] for name in names & plan.images.keys() - order.references.keys()}
-        return replace(order, references={**order.references, **rebuilt}, is_rebuild=bool(rebuilt))
+        is_rebuild = bool(rebuilt or self.survey.rebuilds)  # A released bundle has no later Debian packages.
+        return replace(order, references={**order.references, **rebuilt}, is_rebuild=is_rebuild)
 
     def _apply(self, plan: ClusterPlan, order: ImageOrder) -> Operation:
         skipped = self.access.target.skipped_checks
@@ -134,8 +131,7 @@ class UpdateRollout:
             self.run.format_watch_command(name), f"{self.run.program} rollout undo {name} --to {plan.base_revision}"
         ):
             response = self.run.call(lambda client: client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
-            if plan.kubernetes_version != self.cluster.kubernetes_version:
-                self._write_version(plan.kubernetes_version)
+            self._write_version(self.cluster.kubernetes_version, plan.kubernetes_version)
             # A minor upgrade has its own phases for a failure, and can be past its point of no return.
             operation = self.run.follow(response.operation, may_fail=not plan.HasField("upgrade"))
             if operation.state == operations_pb2.OPERATION_STATE_FAILED:
@@ -152,8 +148,7 @@ class UpdateRollout:
         )
         try:
             response = self.run.call(lambda client: client.rollbacks.UndoRollout, request, PLAN_TIMEOUT_SECONDS)
-            if plan.kubernetes_version != self.cluster.kubernetes_version:
-                self._write_version(self.cluster.kubernetes_version)
+            self._write_version(plan.kubernetes_version, self.cluster.kubernetes_version)
             self._delete_tags(order, failed)
             self.run.follow(response.operation)
         except FairleadError as error:
@@ -181,17 +176,14 @@ class UpdateRollout:
             with suppress(FairleadError):  # `fairlead status` reports the builds that remain
                 self.run.call(lambda client: client.images.DeleteFleetImage, request)
 
-    def _write_version(self, version: str) -> None:
+    def _write_version(self, old: str, new: str) -> None:
         """Set the Kubernetes version in the user's spec, so that the next apply does not change it back."""
-        path = self.spec_file
-        with suppress(FairleadError, OSError):
-            text = read_text(path, "#")
-            if (read_name_and_version(text) or [""])[0] == self.survey.cluster:
-                edited = write_setting(text, ["kubernetes"], version)
-                replace_file(path.resolve(), edited.encode(), stat.S_IMODE(path.stat().st_mode))
-                print_err(f"Set `kubernetes: {version}` in {path}. Update other copies of the spec too.")
-                return
-        print_err(f"Set `kubernetes: {version}` in the cluster's spec file, or the next `apply` changes it back.")
+        if old == new:
+            return
+        if write_kubernetes_version(self.spec_file, self.survey.cluster, old, new):
+            print_err(f"{self.spec_file} now has `kubernetes: {new}`. Update other copies of the spec too.")
+        else:
+            print_err(f"Set `kubernetes: {new}` in the cluster's spec file, or the next `apply` changes it back.")
 
 
 def _list_risks(plan: ClusterPlan) -> set[str]:

@@ -56,8 +56,8 @@ class UpstreamServer:
         """Serve a released file and its checksum, and return its digest. `checksums` is as in `Download`."""
         parent, _, name = url.partition(":/")[2].rpartition("/")
         digest = self.serve(f"{parent}/{name}", content).digest
-        # Kubernetes publishes only the digest, runc a signed list, and the others the output of `sha256sum`.
-        text = digest if parent.startswith("/dl.k8s.io/") else f"{digest}  {name}\n"
+        # Kubernetes and Helm publish only the digest, runc a signed list, and the others the output of `sha256sum`.
+        text = digest if parent.startswith(("/dl.k8s.io/", "/get.helm.sh")) else f"{digest}  {name}\n"
         if "{file}" not in checksums:
             text = CLEARSIGNED.format(f"{'0' * 64}  {name}le\n{text}{'1' * 64}  source.tar.xz")
         self.serve(f"{parent}/{checksums.format(file=name)}", text.encode())

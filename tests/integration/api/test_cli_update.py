@@ -17,7 +17,7 @@ from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.bundle.upload import import_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.images import ImageSupply
-from fairlead_cli.supply_route import SupplyRoute, store_route
+from fairlead_cli.supply_route import SupplyRoute, read_route, store_route
 from fairlead_cli.update.debian import DebianUpdates
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images import small_bundle
@@ -121,6 +121,7 @@ def fleet(beside, fairlead, tmp_path, monkeypatch):
     monkeypatch.setattr(FleetAccess, "connect", connect)
     monkeypatch.setattr(ImageSupply, "import_into_fleet", lambda *arguments: fleet.import_build(*arguments))
     monkeypatch.setattr("fairlead_cli.update.survey.find_debian_updates", find_debian_updates)
+    monkeypatch.setattr("fairlead_cli.update.survey.find_published_patches", lambda listing, _: listing)
     monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext([server]))
     monkeypatch.setattr("fairlead_cli.install.added_images.connect_hosts", lambda *_: nullcontext([host]))
     monkeypatch.setattr("fairlead_cli.install.added_images.inspect_servers", lambda _: [server])
@@ -238,3 +239,12 @@ def test_an_operator_cannot_update(fleet):
     access = FleetAccess("", context=fleet.beside.context("operator", Role.OPERATOR))
     with pytest.raises(Denied):
         access.call(lambda client: client.clusters.ApplyCluster, request)
+
+
+def test_a_dry_run_does_not_change_how_images_are_obtained(fleet):
+    store_route(contexts.find("test"), SupplyRoute(bundle="https://files.example.test/b.tar?signature=1#sha256=ab"))
+    fleet.publish("runc", RUNC)
+    fleet.succeed("update", "--from", "source", "--dry-run")
+    assert read_route(contexts.find("test")).bundle == "https://files.example.test/b.tar#sha256=ab"
+    fleet.succeed("update", "--from", "source", "-y")
+    assert read_route(contexts.find("test")).bundle == ""

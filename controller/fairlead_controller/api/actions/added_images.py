@@ -37,17 +37,20 @@ async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]
     cluster = plan.state.cluster
     added = _list_references(cluster) - _list_references(plan.previous)
     missing = list_unavailable_images(deps, cluster, added)
-    if missing:
-        placement = await run_planner(plan.state, place_nodes, cluster, plan.state.fleet)
-        queries = (_find_loaded(deps, claim.node_id, missing) for claim in placement.claims[:MAX_CONCURRENT_NODES])
-        missing = missing.difference(*await asyncio.gather(*queries))
+    if not missing:
+        return []
+    placement = await run_planner(plan.state, place_nodes, cluster, plan.state.fleet)
+    queries = (_find_loaded(deps, claim.node_id, missing) for claim in placement.claims[:MAX_CONCURRENT_NODES])
+    missing = missing.difference(*await asyncio.gather(*queries))
     if not missing:
         return []
     names = join_names(sorted(map(to_familiar_name, missing)))
     file = "FILE" if plan.source.file_name == "stdin" else shlex.quote(plan.source.file_name)
     images = list_revision_images(cluster)
     only = (f"--only={name}" for name, reference in images.items() if normalize_reference(reference) in missing)
-    create = format_bundle_command(cluster.spec.spec.kubernetes, missing, *only)
+    platforms = {plan.state.fleet.get_node(claim.node_id).platform for claim in placement.claims}
+    options = (*only, *(f"--platform={platform}" for platform in sorted(platforms) if platform))
+    create = format_bundle_command(cluster.spec.spec.kubernetes, missing, *options)
     remedy = (
         f"Run `fairlead install HOST --images-only -f {file}`, where HOST is the controller's server. "
         f"Without SSH, run `{create}`, then `fairlead bundle import bundle.tar`."
