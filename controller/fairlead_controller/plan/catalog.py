@@ -252,6 +252,8 @@ def get_cluster_release(cluster: Cluster, version: str = "") -> KubernetesReleas
             for name in replaced:
                 if images[name] not in cluster.image_pins and later[name] in cluster.image_pins:
                     images[name] = later[name]
+    # The revision's edition can have an older minor version of a program than the pinned one.
+    images |= _find_newest_patches(release.versions, cluster.image_pins)
     return KubernetesRelease(release.version, images | find_newest_images(release.version, cluster.image_pins))
 
 
@@ -263,18 +265,21 @@ def get_patched_release(version: str, *versions: Versions) -> KubernetesRelease:
 
 def find_newest_images(version: str, references: Iterable[str]) -> dict[str, str]:
     """Return the newest of the references for each image that can be patched, if it suits a Kubernetes version."""
-    pinned = get_pinned_versions(version)
+    return _find_newest_patches(get_pinned_versions(version), references)
+
+
+def _find_newest_patches(series: Versions, references: Iterable[str]) -> dict[str, str]:
     candidates = sorted(
         ([parse_version(number) for number in versions.values()], name, reference)
         for reference in references
         for name, versions in [parse_image(reference)]
-        if name and _has_same_series(versions, pinned)
+        if name and _has_same_series(versions, series)
     )
     return {name: reference for _, name, reference in candidates}
 
 
 def _has_same_series(versions: Versions, others: Versions) -> bool:
-    return all(get_series(version) == get_series(others[name]) for name, version in versions.items())
+    return all(get_series(version) == get_series(others.get(name, "")) for name, version in versions.items())
 
 
 def list_omitted_components(network: Network) -> tuple[str, ...]:

@@ -100,3 +100,11 @@ def test_upstream_patches_are_not_users_images():
 def test_only_final_patches_of_known_programs_are_accepted(requested):
     with pytest.raises(Invalid):
         validate_versions(requested)
+
+
+def test_a_pin_of_another_minor_version_changes_no_earlier_revision(monkeypatch):
+    revision = replace(build_revision(AHEAD), edition=Edition.APPLICATION_UPTIME)
+    replaced = {"traefik": format_image("traefik", PINNED)}
+    monkeypatch.setitem(catalog._IMAGES_BEFORE_EDITION, Edition.RECORDED_VERSIONS, replaced)
+    pin(monkeypatch, traefik="9.0.0")
+    assert catalog.get_cluster_release(revision).versions["traefik"] == AHEAD["traefik"]
