@@ -92,7 +92,7 @@ class _ObjectReader:
                     self.objects.controllers[key] = readers.read_controller(item, kind)
         async for item in self._list("/api/v1/pods", fieldSelector="status.phase!=Succeeded"):
             pod = readers.read_pod(item, self._now)
-            if pod and pod.key[0] == INGRESS_NAMESPACE:
+            if pod and pod.key[0] == INGRESS_NAMESPACE and pod.labels:  # A canary has no labels, and serves no site.
                 self.objects.ingress_pods.append(pod)
             elif pod and not _is_addon(item) and pod.workload not in addons:
                 self.objects.pods.append(pod)

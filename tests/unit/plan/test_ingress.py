@@ -2,12 +2,14 @@
 
 import json
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan.desired.addons.ingress_annotations import find_unenforced_annotations
 from fairlead_controller.plan.desired.addons.ingress_paths import find_changed_routes
+from fairlead_controller.plan.desired.addons.traefik_config import add_gate_pin
 from fairlead_controller.plan.desired.spec_images import list_revision_image_names
 from fairlead_controller.plan.impact import addons as impacts
 from fairlead_controller.plan.impact.network import list_ingress_notes
@@ -249,3 +251,23 @@ def test_plan_names_other_pods_with_the_same_host_ports():
 def test_switching_host_ports_reports_outages(old, new, kinds):
     outages = impacts.list_impacts(build_cluster(addons=old), build_cluster(addons=new))
     assert [impact.kind for impact in outages] == kinds
+
+
+def test_a_cluster_of_0_4_0_gets_the_gate_with_its_next_pods_and_keeps_its_routing():
+    def revise(previous, pins, platform="linux/amd64"):
+        return replace(previous, image_pins=add_gate_pin(pins, previous, lambda _: {platform: Mock(image_id=image_id)}))
+
+    def build_containers(cluster):
+        return converge_objects(World((build_node(1),), cluster))[DAEMON_SET]["spec"]["template"]["spec"]["containers"]
+
+    image_id = f"sha256:{'a' * 64}"
+    old_pins, new_pins = ({f"docker.io/library/traefik:v3.8.{patch}": {"linux/amd64": image_id}} for patch in (0, 3))
+    released = replace(build_cluster(addons=HOST_PORTS), edition=Edition.TENANT_TLS_SECRETS, image_pins=old_pins)
+    assert len(build_containers(revise(released, old_pins))) == 1
+    assert len(build_containers(revise(released, new_pins, "linux/arm64"))) == 1
+    updated = revise(released, new_pins)
+    for cluster in (updated, revise(updated, old_pins)):
+        _, traefik = build_containers(cluster)
+        assert "ingress-gate" in list_revision_image_names(cluster)
+        assert "--entrypoints.web.reuseport" in traefik["command"]
+        assert "--providers.kubernetesingress.strictprefixmatching" not in traefik["command"]

@@ -26,6 +26,7 @@ from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import find_last_successful_apply
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
+from fairlead_controller.plan.desired.addons.traefik_config import add_gate_pin
 from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.desired.image_pins import (
     choose_pins,
@@ -138,6 +139,8 @@ async def compute_plan(
         image_pins, held_notes = await _exclude_reverted_builds(deps, source, newest, image_pins)
         source = replace(source, notes=(*source.notes, *held_notes))
     edition = kept.edition if kept else LATEST_EDITION
+    if newest is not None and Edition.PUBLIC_SERVERS <= edition < Edition.APPLICATION_UPTIME:
+        image_pins = add_gate_pin(image_pins, newest, deps.images.get_platform_images)
     releases = await _read_release_inputs(deps, newest, source.spec, chart_hooks, is_undo)
     if source.revision:  # An update must not repeat the hooks of a failed Helm release.
         releases = replace(releases, can_retry=False)

@@ -7,16 +7,15 @@ from collections.abc import Collection
 from fairlead_controller.model.addons import get_enabled_addons
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.pools import list_runtimes
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.registry import ADDONS, list_addon_image_names, list_chart_image_names
 from fairlead_controller.plan.pod_runtimes import RUNTIMES
 
 
-def list_image_names(spec: ClusterConfig, addons: Collection[str], edition: Edition = LATEST_EDITION) -> frozenset[str]:
+def list_image_names(spec: ClusterConfig, addons: Collection[str], cluster: Cluster | None = None) -> frozenset[str]:
     """Return the catalog names of the images for a spec and its enabled add-ons."""
-    names = {*catalog.CONTROL_PLANE, catalog.PAUSE, *list_addon_image_names(addons, edition)}
+    names = {*catalog.CONTROL_PLANE, catalog.PAUSE, *list_addon_image_names(addons, cluster)}
     if spec.charts:
         names.add(catalog.HELM)
     for runtime in list_runtimes(spec):
@@ -29,7 +28,7 @@ def list_image_names(spec: ClusterConfig, addons: Collection[str], edition: Edit
 
 def list_revision_image_names(cluster: Cluster) -> frozenset[str]:
     """Return the catalog names of the images for a revision, which can also uninstall releases."""
-    names = list_image_names(cluster.spec.spec, get_enabled_addons(cluster), cluster.edition)
+    names = list_image_names(cluster.spec.spec, get_enabled_addons(cluster), cluster)
     return names.union(list_chart_image_names(cluster))
 
 

@@ -156,7 +156,7 @@ def _find_unserved_pins(release: catalog.KubernetesRelease, pins: ImagePins, loo
 
 def _iter_image_uses(state: ClusterState) -> Iterator[ImageUse]:
     """Yield the images that the cluster's nodes need, with repetitions."""
-    shared = (catalog.PAUSE, *list_addon_image_names(get_enabled_addons(state.cluster), state.cluster.edition))
+    shared = (catalog.PAUSE, *list_addon_image_names(get_enabled_addons(state.cluster), state.cluster))
     for node in state.fleet.nodes:
         assignment = state.assignments.get(node.id)
         if assignment is not None and assignment.cluster == state.cluster.name and assignment.tasks:

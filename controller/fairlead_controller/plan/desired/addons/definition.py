@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact
 from fairlead_controller.plan.component_ports import Port
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
@@ -38,8 +37,8 @@ class AddonDefinition:
     """The namespace of the pods."""
     images: tuple[str, ...] = ()
     """The catalog names of the images that the pods run."""
-    first_editions: Mapping[str, Edition] = field(default_factory=dict)
-    """The edition that added an entry of `images`. Older revisions do not need that image."""
+    image_conditions: Mapping[str, Callable[[Cluster], bool]] = field(default_factory=dict)
+    """Whether a revision needs an entry of `images` that a later edition has added."""
     component: str = ""
     """The component that runs on each node only with this add-on. Its health is part of the add-on's status."""
     idle_memory_mib: Mapping[str, int] = field(default_factory=dict)

@@ -76,6 +76,7 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     """Yield the Kubernetes objects of the ingress add-on."""
     settings = cluster.spec.spec.addons.ingress or Ingress()
     edition = cluster.cluster.edition
+    has_gate = traefik_config.has_gate(cluster.cluster)
     has_load_balancer = addons.LOAD_BALANCER in cluster.addons
     container = {
         "command": traefik_config.build_command(cluster.cluster),
@@ -88,8 +89,9 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
         yield from ingress_annotations.build_policies()
     if edition >= Edition.APPLICATION_UPTIME:
         yield from ingress_annotations.build_protocol_policy()
+    if has_gate:
         traefik = _add_gate(traefik, cluster.get_addon_image(GATE))
-    if config_map := _build_config_map(settings, edition):
+    if config_map := _build_config_map(settings, has_gate):
         yield config_map
         traefik = _mount_config_map(traefik, config_map["metadata"]["name"])
     yield from traefik.build_rbac(
@@ -123,7 +125,7 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     )
     yield add_annotations(ingress_class, {"ingressclass.kubernetes.io/is-default-class": "true"})
     yield from _build_gateway_objects(cluster)
-    if edition >= Edition.APPLICATION_UPTIME:
+    if has_gate:
         yield from _build_probe_routes()
     if settings.redirects and settings.acme is not None:
         # The issuer obtains certificates for the hostnames of Ingresses. The ConfigMap has the routes.
@@ -154,9 +156,9 @@ def _build_daemon_set(traefik: Workload, workers: Workers) -> Document:
     return replace(traefik, container={**traefik.container, "ports": ports}).build_daemon_set(workers.max_unavailable)
 
 
-def _build_config_map(settings: Ingress, edition: Edition) -> Document | None:
+def _build_config_map(settings: Ingress, has_gate: bool) -> Document | None:
     """Build the ConfigMap with Traefik's middlewares and redirects. `apply` waits until every pod enforces it."""
-    if edition >= Edition.APPLICATION_UPTIME:
+    if has_gate:
         config, loaded_path = traefik_config.build_dynamic_config(settings)
         data = {CONFIG_FILE: to_canonical_json(config)}
         config_map = build_document("v1", "ConfigMap", f"{NAMESPACE}/{TRAEFIK}", data=data)
@@ -240,7 +242,7 @@ DEFINITION = AddonDefinition(
     build=build,
     namespace=NAMESPACE,
     images=(TRAEFIK, GATEWAY_CRDS, GATE),
-    first_editions={GATE: Edition.APPLICATION_UPTIME},
+    image_conditions={GATE: traefik_config.has_gate},
     idle_memory_mib={TRAEFIK: 21},
     keeps_default_gogc=True,  # it would slow user requests to save only 1 MiB
     description=(

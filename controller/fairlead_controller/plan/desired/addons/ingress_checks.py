@@ -20,6 +20,7 @@ from fairlead_controller.plan.desired.addons.traefik_config import (
     TRAEFIK,
     build_command,
     build_user_middlewares,
+    has_gate,
 )
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_wire.errors import Problem
@@ -115,10 +116,11 @@ def list_outages(old: Cluster, new: Cluster) -> Iterator[Impact]:
 def _describe_pod(cluster: Cluster) -> tuple[object, ...]:
     """Return the parts of a revision whose change replaces Traefik's pods."""
     release = catalog.get_cluster_release(cluster)
-    has_gate = cluster.edition >= Edition.APPLICATION_UPTIME
-    references = map(release.get_image, (TRAEFIK, GATE) if has_gate else (TRAEFIK,))
+    references = map(release.get_image, (TRAEFIK, GATE) if has_gate(cluster) else (TRAEFIK,))
     images = {reference: cluster.image_pins.get(reference, {}) for reference in references}
-    fixed_middlewares = {} if has_gate else build_user_middlewares(cluster.spec.spec.addons.ingress or Ingress())
+    fixed_middlewares = (
+        {} if has_gate(cluster) else build_user_middlewares(cluster.spec.spec.addons.ingress or Ingress())
+    )
     return images, build_command(cluster), fixed_middlewares
 
 

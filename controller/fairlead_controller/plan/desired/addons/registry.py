@@ -81,12 +81,12 @@ def _build_addon_documents(
     return documents
 
 
-def list_addon_image_names(enabled: Collection[str], edition: Edition) -> list[str]:
-    """Return the sorted catalog names of the images that these add-ons run in an edition."""
-    addons = (addon for name, addon in ADDONS.items() if name in enabled)
-    return sorted(
-        {image for addon in addons for image in addon.images if edition >= addon.first_editions.get(image, edition)}
-    )
+def list_addon_image_names(enabled: Collection[str], cluster: Cluster | None) -> list[str]:
+    """Return the sorted catalog names of the images that these add-ons run in a revision, or in a new cluster."""
+    addons = [addon for name, addon in ADDONS.items() if name in enabled]
+    conditions = (condition for addon in addons for condition in addon.image_conditions.items())
+    unused = {image for image, is_needed in conditions if cluster is not None and not is_needed(cluster)}
+    return sorted({image for addon in addons for image in addon.images} - unused)
 
 
 def list_chart_image_names(cluster: Cluster) -> tuple[str, ...]:
@@ -97,7 +97,7 @@ def list_chart_image_names(cluster: Cluster) -> tuple[str, ...]:
 @cache_per_cluster
 def build_image_list_file(cluster: ClusterContext, is_control_plane: bool) -> tuple[FileSpec, ...]:
     """Build the file that lists the images that a node keeps for add-ons and charts, or no file if there are none."""
-    names = list_addon_image_names(cluster.addons, cluster.cluster.edition)
+    names = list_addon_image_names(cluster.addons, cluster.cluster)
     if is_control_plane:
         names += list_chart_image_names(cluster.cluster)
     lines = "".join(f"{cluster.get_addon_image(name)}\n" for name in names)

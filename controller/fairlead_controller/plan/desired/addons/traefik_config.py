@@ -6,8 +6,10 @@ from collections.abc import Iterator
 
 from fairlead_controller.model import addons
 from fairlead_controller.model.cluster_spec import Ingress
-from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.cluster_state import Cluster, ImagePins
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.image_pins import ImageLookup
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
@@ -47,22 +49,51 @@ _SERVICE_STATUS_FLAGS = (
 )
 _NODE_STATUS_FLAGS = ("--providers.kubernetesingress.reportnodeinternalips", "--providers.kubernetesgateway")
 """Traefik lists all nodes in the status of an Ingress. It has no such option for a Gateway."""
-_UPTIME_FLAGS = (
+_GATE_FLAGS = (
     # Traefik misses the updates of a single file from a ConfigMap.
     f"--providers.file.directory={CONFIG_DIRECTORY}",
     # With the default of 2 s, a rolling update stops the old pod before Traefik knows the new one.
     "--providers.providersthrottleduration=0s",
     "--providers.kubernetesingress.allowemptyservices",
-    "--providers.kubernetesingress.strictprefixmatching",
-    *(f"--entrypoints.{name}.http.middlewares={_RETRY_MIDDLEWARE}@file" for name in PORTS),
     # The gate binds the same ports.
     *(f"--entrypoints.{name}.reuseport" for name in PORTS),
+)
+_UPTIME_FLAGS = (
+    "--providers.kubernetesingress.strictprefixmatching",
+    *(f"--entrypoints.{name}.http.middlewares={_RETRY_MIDDLEWARE}@file" for name in PORTS),
 )
 _ACCESS_LOG_FLAGS = (
     "--accesslog.format=json",
     "--accesslog.fields.queryparameters.defaultmode=drop",  # Queries often contain tokens.
     f"--entrypoints.{TRAEFIK}.observability.accesslogs=false",
 )
+
+
+def has_gate(cluster: Cluster) -> bool:
+    """Return whether a revision's Traefik pods block their ports until they have loaded the routes and certificates."""
+    if cluster.edition >= Edition.APPLICATION_UPTIME:
+        return True
+    return catalog.get_cluster_release(cluster).get_image(GATE) in cluster.image_pins
+
+
+def add_gate_pin(pins: ImagePins, previous: Cluster, lookup: ImageLookup) -> ImagePins:
+    """Return the pins of an update or an undo to an edition without the gate.
+
+    A pod without the gate starts with status 404 and a self-signed certificate. The gate is therefore added when the
+    pods are replaced anyway, and is never removed again.
+    """
+    release = catalog.get_cluster_release(previous)
+    gate = release.get_image(GATE)
+    traefik = release.get_image(TRAEFIK)
+    if gate in pins or not addons.has_ingress_host_ports(previous.spec.spec):
+        return pins
+    if gate in previous.image_pins:
+        return {**pins, gate: previous.image_pins[gate]}
+    old_builds = previous.image_pins.get(traefik, {})
+    gate_builds = {platform: image.image_id for platform, image in lookup(gate).items()}
+    is_replaced = pins.get(traefik) != old_builds
+    is_available = bool(gate_builds) and old_builds.keys() <= gate_builds.keys()
+    return {**pins, gate: gate_builds} if is_replaced and is_available else pins
 
 
 def build_command(cluster: Cluster) -> list[str]:
@@ -76,6 +107,8 @@ def build_command(cluster: Cluster) -> list[str]:
         # A pod responds within milliseconds. An ExternalName needs a DNS query, and can be on another continent.
         dial_timeout = "2s" if settings.allow_external_names else "500ms"
         command += (*_UPTIME_FLAGS, f"--serverstransport.forwardingtimeouts.dialtimeout={dial_timeout}")
+    if has_gate(cluster):
+        command += _GATE_FLAGS
     elif build_user_middlewares(settings):
         command.append(f"--providers.file.filename={CONFIG_DIRECTORY}/{CONFIG_FILE}")
     return command
