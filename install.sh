@@ -4,10 +4,10 @@ set -eu
 root=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd -P)
 (
     cd "$root"
-    if ! deploy/environment.sh --check .venv || [ ! -e .venv/ready ] ||
-        [ -n "$(find pyproject.toml constraints.txt -newer .venv/ready)" ]; then
-        UV_COMPILE_BYTECODE=0 deploy/environment.sh .venv >&2
-        touch .venv/ready
+    if ! deploy/environment.sh --check .venv || [ ! -e .venv/cli-ready ] ||
+        [ -n "$(find pyproject.toml constraints.txt -newer .venv/cli-ready)" ]; then
+        deploy/environment.sh --cli .venv >&2
+        touch .venv/cli-ready
     fi
 )
 exec "$root/.venv/bin/fairlead" install "$@"

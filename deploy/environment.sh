@@ -2,6 +2,7 @@
 # Create the virtual environment: install the locked dependencies, then the project in editable mode.
 #
 #   environment.sh DIRECTORY           Create, repair or update the environment.
+#   environment.sh --cli DIRECTORY     Do the same without the large development tools.
 #   environment.sh --check DIRECTORY   Exit with 1 if the environment must be recreated.
 #
 # FAIRLEAD_PYTHON selects the interpreter. Root is only required if a suitable Python is missing.
@@ -9,6 +10,7 @@ set -eu
 requested=${FAIRLEAD_PYTHON:-}
 versioned_pythons="python3.14 python3.13 python3.12 python3.11"
 required_modules="ensurepip venv ssl sqlite3"
+large_tools="buf-bin|grpcio-tools|mypy|playwright|ruff"
 
 is_macos() { [ "$(uname -s 2>/dev/null)" = Darwin ]; }
 
@@ -126,15 +128,19 @@ install_with_uv() (
     # The URL can contain a password, so it is not an argument.
     [ -z "$index" ] || export UV_DEFAULT_INDEX="$index"
     [ -z "$certificate" ] || export SSL_CERT_FILE="$certificate"
-    # An installation turns this off, because it imports few of the development dependencies.
     export UV_COMPILE_BYTECODE="${UV_COMPILE_BYTECODE:-1}"
     "$venv/bin/uv" pip install --quiet --no-config --system-certs --python "$venv/bin/python" \
-        --require-hashes --no-deps -r constraints.txt
+        --require-hashes --no-deps -r "$lock"
 )
 
 if [ "$1" = --check ]; then
     is_usable "$2" || exit 1
     exit 0
+fi
+is_cli_only=false
+if [ "$1" = --cli ]; then
+    is_cli_only=true
+    shift
 fi
 venv=$1
 if ! is_usable "$venv"; then
@@ -144,9 +150,15 @@ if ! is_usable "$venv"; then
     [ ! -f "$venv/pyvenv.cfg" ] || rm -rf "$venv"
     "$python" -m venv "$venv"
 fi
+lock=constraints.txt
+if $is_cli_only; then
+    lock=$venv/cli-requirements.txt
+    sed -E "/^($large_tools)==/,/# via/d" constraints.txt >"$lock"
+    UV_COMPILE_BYTECODE=0 # the CLI imports few of the installed modules
+fi
 echo "Installing the locked dependencies"
 if ! install_with_uv; then
     echo "Using pip instead of uv (a minute the first time)"
-    pip_install --require-hashes -r constraints.txt
+    pip_install --require-hashes -r "$lock"
 fi
 pip_install --no-build-isolation -e .

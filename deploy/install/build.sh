@@ -29,7 +29,7 @@ build_bundle() {
   keep_controller_image
   run_apt update || true # waits for the updates of a first boot. An unrelated repository may be broken.
   cd "$build_dir/source"
-  UV_COMPILE_BYTECODE=0 sh deploy/environment.sh .venv
+  sh deploy/environment.sh --cli .venv
   if [ -n "$netrc_content" ]; then
     NETRC=$(mktemp -p /run)
     export NETRC

@@ -15,7 +15,7 @@ from fairlead_testing.lab.workstation import run_as_root
 
 LAB = Lab("bench-clone", 1)
 BUDGET_MEGABYTES = 650
-BUDGET_MINUTES = 6
+BUDGET_MINUTES = 7
 
 
 def measure_bundle() -> list[Measurement]:

@@ -193,6 +193,14 @@ def test_pip_installs_the_lock_if_uv_cannot(checkout: Checkout, settings: str, u
     assert PIP_INSTALLS_LOCK.search(checkout.run(".venv", SETTINGS=settings, UV_EXIT_CODE=uv_exit_code))
 
 
+def test_cli_environment_omits_large_tools_and_keeps_every_runtime_hash(checkout: Checkout) -> None:
+    checkout.create_venv()
+    assert "--require-hashes --no-deps -r .venv/cli-requirements.txt" in checkout.run("--cli", ".venv")
+    lock = (checkout.venv / "cli-requirements.txt").read_text()
+    assert set(read_runtime_lock(ROOT).splitlines()) <= set(lock.splitlines())
+    assert "\nplaywright==" not in lock
+
+
 def test_packages_in_the_images_do_not_depend_on_the_python_of_the_host() -> None:
     """pip evaluates markers for the running interpreter, even with `--python-version`."""
     assert not re.findall(r".*python_(?:full_)?version.*", read_runtime_lock(ROOT))
