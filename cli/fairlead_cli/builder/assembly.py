@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from fairlead_cli.builder import c_build, debian_base, docker_build, python_files, static_image
@@ -45,7 +46,9 @@ class ImageAssembler:
         self._cache = cache
         self._engine = engine
         self._locations = locations
-        self._slots = threading.Semaphore(MAX_PARALLEL_IMAGES)
+        # With shared slots, a base image and everything on it would wait for the pulls of unrelated images.
+        self._pull_slots = threading.Semaphore(MAX_PARALLEL_IMAGES)
+        self._build_slots = threading.Semaphore(MAX_PARALLEL_IMAGES)
 
     def ensure_image(self, name: str, run: BuildRun, also_needed: Sequence[GoBinary]) -> float:
         """Create an image's archive unless it is cached, and return the seconds that the image itself took.
@@ -55,7 +58,9 @@ class ImageAssembler:
         recipe, path = self._recipes.recipes[name], self.keys.get_archive_path(name)
         if path.exists():
             return 0.0
-        if not self.variant.is_pulled(name):
+        is_pulled = self.variant.is_pulled(name)
+        if not is_pulled:
+            self._fetch_python_packages(name, run)  # while other threads build the base image
             for binary in recipe.binaries:
                 self.programs.obtain(binary, run, also_needed)
             if recipe.base:
@@ -63,7 +68,7 @@ class ImageAssembler:
         with lock_entry(self._cache, path.stem, run.check_canceled):
             if path.exists():
                 return 0.0
-            with self._slots:
+            with self._pull_slots if is_pulled else self._build_slots:
                 run.check_canceled()
                 return self._write_archive(name, path, run)
 
@@ -99,7 +104,7 @@ class ImageAssembler:
             self._build_static_image(job, run)
             self.keys.require_unchanged_image(name)
         elif job.recipe.kind == "dockerfile":
-            self._build_dockerfile_image(name, job)
+            self._build_dockerfile_image(name, job, run)
         else:
             debian_base.build_debian_image(job)
         parts = [self.programs.get_provenance(binary) for binary in job.recipe.binaries]
@@ -126,17 +131,26 @@ class ImageAssembler:
         job.step.update("writing the archive")
         static_image.build_static_image(job, programs, ca_bundle, files)
 
-    def _build_dockerfile_image(self, name: str, job: BuildJob) -> None:
+    def _fetch_python_packages(self, name: str, run: BuildRun) -> dict[str, Path]:
+        """Download an image's Python dependencies unless they are cached, and return them by context directory."""
+        recipe = self._recipes.recipes[name]
+        foreign_architecture = "" if self.variant.architecture == detect_architecture() else self.variant.architecture
+        step = run.start_step(f"{name} (Python)")
+        fetch = partial(python_files.fetch_dependencies, self._root, self._cache, step, foreign_architecture)
+        directories = {}
+        with lock_entry(self._cache, f"python-{name}", run.check_canceled):
+            if recipe.controller_dependencies:
+                directories["controller-python"] = fetch(for_controller=True)
+            if recipe.python == "dependencies":
+                directories["python"] = fetch()
+        if step.has_reported:
+            step.finish("downloaded and verified")
+        return directories
+
+    def _build_dockerfile_image(self, name: str, job: BuildJob, run: BuildRun) -> None:
         """Stage a recipe's programs and files, and build its Dockerfile on the Docker Engine."""
         binaries = {binary.name: self.programs.get_path(binary) for binary in job.recipe.binaries}
-        extra = {}
-        foreign_architecture = "" if job.architecture == detect_architecture() else job.architecture
-        if job.recipe.controller_dependencies:
-            extra["controller-python"] = python_files.fetch_dependencies(
-                self._root, self._cache, job.step, foreign_architecture, for_controller=True
-            )
-        if job.recipe.python == "dependencies":
-            extra["python"] = python_files.fetch_dependencies(self._root, self._cache, job.step, foreign_architecture)
+        extra = self._fetch_python_packages(name, run)
         if job.recipe.python == "project":
             extra["python"] = python_files.install_project(self._root, find_package_dirs(), job.scratch / "project")
         context, base = job.scratch / "context", self.keys.get_archive_path(job.recipe.base)

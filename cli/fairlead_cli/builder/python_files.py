@@ -33,6 +33,8 @@ CONTROLLER_DISTRIBUTIONS = frozenset(
 
 Their own dependencies must be listed here, or be among the shared ones.
 """
+AWS_SERVICES = ("s3",)
+"""The API models that botocore keeps. The others are half of the dependencies' files, which a build copies often."""
 
 
 def normalize_name(name: str) -> str:
@@ -90,7 +92,7 @@ def read_image_lock(root: Path, for_controller: bool = False) -> str:
 
 def compute_dependencies_key(root: Path, for_controller: bool = False) -> str:
     """Return the cache key of the directory with the shared dependencies, or with those of the controller."""
-    return compute_key(PYTHON_VERSION, read_image_lock(root, for_controller))
+    return compute_key(PYTHON_VERSION, read_image_lock(root, for_controller), *AWS_SERVICES)
 
 
 def list_package_files(packages: Mapping[str, Path]) -> dict[str, Path]:
@@ -191,8 +193,17 @@ def fetch_dependencies(
             [*command, "--require-hashes", "-r", str(lock)],
             timeout=FETCH_TIMEOUT_SECONDS,
             advice="Check pip's output above. If pip is not installed, recreate the virtual environment with pip.",
+            env={"TMPDIR": str(scratch)},  # pip copies every file again if its own directory is on another file system
             on_line=lambda line: step.update(line.split(" (")[0][:80]),
             on_tick=step.tick,
         )
         shutil.rmtree(temporary / "bin", ignore_errors=True)  # these scripts refer to this machine's Python
+        remove_unused_aws_models(temporary)
     return directory
+
+
+def remove_unused_aws_models(packages: Path) -> None:
+    """Delete botocore's API models, except those of `AWS_SERVICES`, from a directory of installed packages."""
+    for path in packages.glob("botocore/data/*"):
+        if path.is_dir() and path.name not in AWS_SERVICES:
+            shutil.rmtree(path)

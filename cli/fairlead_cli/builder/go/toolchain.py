@@ -35,6 +35,8 @@ CHECKSUMS = {
 `go mod download -json golang.org/toolchain@v0.0.1-go1.26.12.linux-amd64` prints a checksum as "Sum".
 """
 GO_DIRECTIVE = re.compile(r"^go (1\.\d+)\S*", re.MULTILINE)
+TEST_FILE = re.compile(r"_test\.go$|/testdata/")
+"""These files are verified, but not unpacked. They are half of a toolchain's files."""
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 MODULE = "golang.org/toolchain"
 QUICK_TIMEOUT_SECONDS = 60.0
@@ -209,6 +211,6 @@ def _unpack_verified(path: Path, checksum: str, out: Path) -> None:
                 raise DownloadFailed(f"the unpacked module is larger than {MAX_MODULE_BYTES} bytes")
             if (actual := compute_module_checksum(archive)) != checksum:
                 raise DownloadFailed(f"the module has the checksum {actual}, not {checksum}")
-            archive.extractall(out)
+            archive.extractall(out, [name for name in archive.namelist() if not TEST_FILE.search(name)])
     except (zipfile.BadZipFile, zlib.error) as error:
         raise DownloadFailed(f"the file is not a valid archive: {error}") from error
