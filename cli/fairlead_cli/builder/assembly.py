@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from fairlead_cli.builder import c_build, debian_base, docker_build, python_files, static_image
+from fairlead_cli.builder import c_build, copy_build, debian_base, docker_build, python_files, static_image
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.cache_keys import CacheKeys
 from fairlead_cli.builder.go.module_files import fetch_module_files
@@ -148,7 +148,7 @@ class ImageAssembler:
         return directories
 
     def _build_dockerfile_image(self, name: str, job: BuildJob, run: BuildRun) -> None:
-        """Stage a recipe's programs and files, and build its Dockerfile on the Docker Engine."""
+        """Stage a recipe's programs and files, and build its Dockerfile."""
         binaries = {binary.name: self.programs.get_path(binary) for binary in job.recipe.binaries}
         extra = self._fetch_python_packages(name, run)
         if job.recipe.python == "project":
@@ -158,6 +158,9 @@ class ImageAssembler:
         self.keys.require_unchanged_image(name)
         dockerfile, base_name = context / "Dockerfile", self._recipes.recipes[job.recipe.base].images[0]
         text = dockerfile.read_text(encoding="utf-8")
+        if copy_build.is_copy_only(text):
+            copy_build.build_copy_only_image(job, text, context, base)
+            return
         dockerfile.write_text(docker_build.replace_base_image(text, base_name, self._load_base(job)), encoding="utf-8")
         docker_build.build_dockerfile_image(job, context, base, self._engine)
 
