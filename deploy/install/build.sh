@@ -69,6 +69,12 @@ print(base64.b64encode(Bundle(pathlib.Path(sys.argv[1])).read_program("kubectl",
 # A released bundle leaves no build on the server that would show an interrupted restore.
 mark_import_unfinished() { mkdir -p "$work_dir"; touch "$work_dir/import-unfinished"; }
 
+# These directories have most of the cache's files. A resumed installation needs only the images and programs.
+remove_build_tools() {
+  lock_build
+  for name in go-build go-modules toolchain python pip uv; do remove_paths "$build_dir/cache/$name"; done
+}
+
 remove_build_cache() {
   lock_build
   remove_paths "$build_dir"

@@ -219,6 +219,11 @@ class ImageSupply:
         self.server.host.change(report, "remove_build")
         return "deleted"
 
+    def remove_build_tools(self, report: ReportStatus) -> str:
+        """Delete the compiler and the sources of a completed build, while other steps change the server."""
+        self.server.host.change_unlocked(report, "remove_build_tools")
+        return "deleted"
+
     def remove_own_build(self, report: ReportStatus) -> str:
         """Delete the cache of a build that this command has completed, while other steps change the server."""
         self.server.host.change_unlocked(report, "remove_build_cache")

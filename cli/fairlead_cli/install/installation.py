@@ -348,7 +348,10 @@ class Installation:
         if not self._needs_images:
             return after
         change = self.images.describe()
-        return self.plan.add("Images", self.images.provide_controller, after, on=self.first.host.name, change=change)
+        title = self.plan.add("Images", self.images.provide_controller, after, on=self.first.host.name, change=change)
+        if not self.images.bundle:  # the cluster waits for the deletion of the cache, so most of it starts early
+            self.plan.add("Build tools", self.images.remove_build_tools, title)
+        return title
 
     def _add_controller_step(self, after: str) -> str:
         facts = self.first.facts

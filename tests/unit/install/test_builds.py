@@ -78,6 +78,7 @@ def test_agent_waits_for_the_cache_deletion_only_on_a_small_disk(tmp_path, monke
     steps = {step.name: step for step in plan.steps}
     assert ("Build cache" in steps["Agent on web-1"].after) == agent_waits
     assert "Build cache" in steps["Cluster"].after  # its preflight checks measure the free space
+    assert steps["Build tools"].after == steps["Controller"].after == ("Images",)
     steps["Build cache"].action(print)
     assert server.host.change.called == agent_waits
 
@@ -89,6 +90,17 @@ def test_disk_and_bundle_are_measured(host):
     total_kib, free_kib = map(int, host.read("read_controller_disk_kib").split())
     assert free_kib < total_kib == shutil.disk_usage(host.root).total // 1024
     assert host.read("read_built_bundle_bytes") == "5"
+
+
+def test_deleting_the_build_tools_keeps_the_results(host):
+    for name in ("go-build", "go-modules", "toolchain", "images", "downloads", "go"):
+        host.put(f"{WORK_DIRECTORY}/build/cache/{name}/file")
+    host.read("remove_build_tools")
+    assert {path.name for path in host.locate(f"{WORK_DIRECTORY}/build/cache").iterdir()} == {
+        "images",
+        "downloads",
+        "go",
+    }
 
 
 def test_cache_deletion_leaves_no_directory(host):
