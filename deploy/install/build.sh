@@ -29,7 +29,7 @@ build_bundle() {
   keep_controller_image
   run_apt update || true # waits for the updates of a first boot. An unrelated repository may be broken.
   cd "$build_dir/source"
-  UV_COMPILE_BYTECODE=0 sh deploy/environment.sh .venv
+  sh deploy/environment.sh --cli .venv
   if [ -n "$netrc_content" ]; then
     NETRC=$(mktemp -p /run)
     export NETRC
@@ -68,6 +68,12 @@ print(base64.b64encode(Bundle(pathlib.Path(sys.argv[1])).read_program("kubectl",
 
 # A released bundle leaves no build on the server that would show an interrupted restore.
 mark_import_unfinished() { mkdir -p "$work_dir"; touch "$work_dir/import-unfinished"; }
+
+# These directories have most of the cache's files. A resumed installation needs only the images and programs.
+remove_build_tools() {
+  lock_build
+  for name in go-build go-modules toolchain python pip uv; do remove_paths "$build_dir/cache/$name"; done
+}
 
 remove_build_cache() {
   lock_build
