@@ -7,8 +7,10 @@ import time
 from pathlib import Path
 
 from benchmarks.support.measurement import Measurement
+from benchmarks.updates import measure_update
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.images.upstream_patches import UpstreamPatches
 from fairlead_testing.lab.fresh_clone import open_fresh_clone
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
 from fairlead_testing.lab.workstation import run_as_root
@@ -27,11 +29,12 @@ def measure_bundle() -> list[Measurement]:
 
 
 def measure_install() -> list[Measurement]:
-    """Time a fresh clone's installation on one server, with empty caches and local stand-ins for upstream."""
-    with tempfile.TemporaryDirectory() as scratch, open_fresh_clone(LAB, Path(scratch)) as (cluster, program):
+    """Time a fresh clone's installation on one server, and its update, with local stand-ins for upstream."""
+    with tempfile.TemporaryDirectory() as scratch, open_fresh_clone(LAB, Path(scratch)) as (cluster, program, upstream):
         command = f"{program} {cluster.node} {INSTALL_OPTIONS}"
         start = time.perf_counter()
         cluster.user.run(command)
         cluster.run_sample_pod()
         minutes = (time.perf_counter() - start) / 60
-    return [Measurement("`./install.sh` on one server, until a pod runs", "min", BUDGET_MINUTES, (minutes,))]
+        updates = measure_update(cluster, UpstreamPatches(upstream))
+    return [Measurement("`./install.sh` on one server, until a pod runs", "min", BUDGET_MINUTES, (minutes,)), *updates]

@@ -29,7 +29,7 @@ def measure_update(cluster: InstalledCluster, patches: UpstreamPatches) -> list[
         Measurement("`fairlead update --check`", "s", CHECK_BUDGET_SECONDS, tuple(checks)),
         Measurement("Update of runc: imported images", "", 1, (images,)),
         Measurement("Update of runc: replaced components", "", 1, (components,)),
-        Measurement("Update of runc: restarted pods", "", 0, (pods,)),
+        Measurement("Update of runc: restarted pods", "", 0, (pods,), must_be_zero=True),
     ]
 
 

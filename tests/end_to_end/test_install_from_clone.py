@@ -20,7 +20,7 @@ OPTIONS = "--sudo-password-file password -y"
 
 @pytest.fixture(scope="module")
 def installation(tmp_path_factory):
-    with open_fresh_clone(LAB, tmp_path_factory.mktemp("upstream")) as (cluster, program):
+    with open_fresh_clone(LAB, tmp_path_factory.mktemp("upstream")) as (cluster, program, _):
         cluster.install(program)
         yield cluster, program
 

@@ -19,7 +19,7 @@ PROVIDER_CIDR = "10.106.0.0/20"
 
 @contextmanager
 def open_fresh_clone(lab, directory):
-    """Yield the empty servers with their user, and the `install.sh` command to pass to `InstalledCluster.install`.
+    """Yield the empty servers with their user, the `install.sh` command without its hosts, and the stand-in.
 
     The stand-in and the route to `PROVIDER_CIDR` are available until the servers reboot.
     """
@@ -32,7 +32,7 @@ def open_fresh_clone(lab, directory):
         for node in lab.nodes:
             run_on_server(node, f"ip route replace {PROVIDER_CIDR} dev eth0")
         mirrors = shlex.join(f"{name}={url}" for name, url in upstream.environment.items())
-        yield InstalledCluster(lab, user), f"{mirrors} clone/install.sh"
+        yield InstalledCluster(lab, user), f"{mirrors} clone/install.sh", upstream
 
 
 def trust_local_cas(node):
