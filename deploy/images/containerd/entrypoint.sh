@@ -28,8 +28,8 @@ run_test_container() (
 test_new_programs() {
     [ -e "$home/bin/runc" ] || return 0
     if is_installed runc && is_installed containerd-shim-runc-v2; then return; fi
-    if ! error=$(run_test_container /programs/bin 2>&1) && run_test_container "$home/bin"; then
-        echo "Error: the new runc and containerd cannot start a container, and were not installed: $error" >&2
+    if ! error=$(run_test_container /programs/bin 2>&1) && run_test_container "$home/bin" 2>/dev/null; then
+        echo "Error: the new runc and containerd cannot start a container, and were not installed: $(echo "$error" | tail -n 1)" >&2
         exit 1
     fi
 }
