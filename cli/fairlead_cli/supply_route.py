@@ -58,11 +58,13 @@ def read_route(context: Context) -> SupplyRoute:
     return route if is_text and route.source in ("", "upstream", "source") else SupplyRoute()
 
 
-def store_route(context: Context | None, options: SupplyRoute) -> None:
+def store_route(context: Context | None, options: SupplyRoute, is_upgrade: bool = False) -> None:
     """Store the options of a command that has used the controller's server. A failure only loses the convenience."""
     if context is None:
         return
     route = read_route(context).override(options)
+    if is_upgrade:  # An earlier bundle is for another version of Fairlead.
+        route = replace(route, bundle=options.bundle)
     if "?" in route.bundle:  # A signed URL is a secret, and expires. The fleet still depends on bundles.
         route = replace(route, bundle=re.sub(r"\?[^#]*", "", route.bundle))
     with suppress(OSError, Invalid):

@@ -205,7 +205,9 @@ def install(
         else:
             plan = Installation(servers, images, access, Path(file), address, join, web_port, acme).build_plan()
         route = build_route(servers[0].host.target, ssh_config, password_file, source, bundle)
-        run_plan(format_command(context), plan, dry_run, yes, output, lambda: store_route(access.context, route))
+        run_plan(
+            format_command(context), plan, dry_run, yes, output, lambda: store_route(access.context, route, upgrade)
+        )
 
 
 def _validate_install_options(*, upgrade: bool, images_only: bool, acme: str, web_port: int | None) -> None:

@@ -182,7 +182,8 @@ def _list_patched_supplies(plan: Plan, images: ImageSupply, access: FleetAccess)
         if lost and (supply := images.switch_kubernetes_release(release)):
             yield supply.select(lost)
         elif lost:
-            create = format_bundle_command(release, lost.values(), *(f"--only={name}" for name in lost))
+            options = (*(f"--only={name}" for name in lost), *(f"--platform={name}" for name in images.platforms))
+            create = format_bundle_command(release, lost.values(), *options)
             plan.notes.append(
                 f"Cluster {get_short_name(item.name)} uses other patches than the bundle has. Run `{create}`, "
                 "then `fairlead bundle import bundle.tar`."

@@ -15,6 +15,7 @@ from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply, choose_images
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.recovery_files import get_recovery_directory
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images.bundle_site import write_release_bundle
 from fairlead_testing.install_servers import CONTROLLER, build_server
@@ -88,10 +89,11 @@ def succeed(fairlead, *arguments):
     ],
     ids=["add-on", "acme", "vip", "runtime", "empty-pool"],
 )
-def test_apply_is_refused_until_its_advice_has_added_the_images(beside, fairlead, spec, added):
+def test_apply_on_another_machine_is_refused_until_its_advice_has_added_the_images(beside, fairlead, spec, added):
     add_node(beside, images=set())
     assert {"restic", "registry", "network-policies"} <= set(succeed(fairlead, *ADD_IMAGES)["images"])
     succeed(fairlead, *APPLY)
+    (get_recovery_directory(contexts.find("test").fleet_id) / "image-source.json").unlink()
     Path("new.yaml").write_text(spec)
     refusal = fairlead("apply", "-f", "new.yaml")
     refusal.expect_error("[bundle]", *added)

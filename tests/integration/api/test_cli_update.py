@@ -241,6 +241,12 @@ def test_an_operator_cannot_update(fleet):
         access.call(lambda client: client.clusters.ApplyCluster, request)
 
 
+def test_an_upgrade_without_a_bundle_forgets_that_of_the_previous_release(fleet):
+    store_route(contexts.find("test"), SupplyRoute(bundle="/bundles/old.tar"))
+    store_route(contexts.find("test"), SupplyRoute("web-1"), is_upgrade=True)
+    assert read_route(contexts.find("test")) == SupplyRoute("web-1")
+
+
 def test_a_dry_run_does_not_change_how_images_are_obtained(fleet):
     store_route(contexts.find("test"), SupplyRoute(bundle="https://files.example.test/b.tar?signature=1#sha256=ab"))
     fleet.publish("runc", RUNC)
