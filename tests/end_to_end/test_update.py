@@ -37,13 +37,13 @@ RUNC = f"{CONTAINERD_HOME}/bin/runc"
 
 @pytest.fixture(scope="module")
 def upstream(tmp_path_factory):
-    with serve_release(tmp_path_factory.mktemp("upstream")) as (server, clone):
-        yield UpstreamPatches(server), clone
+    with serve_release(tmp_path_factory.mktemp("upstream")) as server_and_clone:
+        yield server_and_clone
 
 
 @pytest.fixture
 def patches(upstream):
-    return upstream[0]
+    return UpstreamPatches(upstream[0])
 
 
 @pytest.fixture(scope="module")
@@ -58,7 +58,11 @@ def soak(upstream, tmp_path_factory):
 
     def install_and_upgrade(soak):
         install_with_application(soak, CURRENT_VERSION, "released/bin/")
+        soak.edit_spec(addons={"ingress": {"allowLists": {"office": ["198.51.100.0/24"]}}})  # a ConfigMap to replace
+        soak.user.run(f"released/bin/{APPLY}")
         soak.model.images["containerd"] = RELEASED_CONTAINERD
+        for node in soak.model.members:  # as the changelog requires
+            run_on_server(node, "ufw allow 7073/tcp")
         trust_local_cas(soak.model.controller)
         upgrade_fairlead(soak)
 
@@ -124,6 +128,20 @@ def assert_later_patches_run(soak):
     assert re.findall(r"traefik:v([\d.]+)", images) == [LATER_TRAEFIK] * len(soak.model.members)
 
 
+@pytest.mark.parametrize("program", ["traefik", "runc"])
+def test_broken_patch_fails_no_request(soak, patches, program):
+    def try_broken_patch(soak):
+        patches.publish_runc(add_patches(PINNED_RUNC, 1), is_broken=True)
+        patches.publish_traefik(add_patches(PINNED_TRAEFIK, 1), is_broken=True)
+        before = soak.user.json(f"fairlead cluster show {CLUSTER}")
+        with expect_only_containerd_replaced(soak, "fairlead-ingress"):
+            build_and_update(soak, patches, [program], 1)
+        after = soak.user.json(f"fairlead cluster show {CLUSTER}")
+        assert (after["revision"], after["images"]) == (before["revision"] + 2, before["images"])
+
+    check_step(soak, try_broken_patch)
+
+
 def test_update_patches_runc_and_traefik(soak, patches):
     def update(soak):
         assert read_reported_versions(soak) == {"1.5.3", "3.8.0"}
@@ -145,20 +163,6 @@ def test_undo_reverts_both(soak):
         assert read_reported_versions(soak) == {"1.5.3", "3.8.0"}
 
     check_step(soak, undo, INGRESS_RESTART_LIMITS)
-
-
-@pytest.mark.parametrize("program", ["traefik", "runc"])
-def test_broken_patch_fails_no_request(soak, patches, program):
-    def try_broken_patch(soak):
-        patches.publish_runc(add_patches(PINNED_RUNC, 1), is_broken=True)
-        patches.publish_traefik(add_patches(PINNED_TRAEFIK, 1), is_broken=True)
-        before = soak.user.json(f"fairlead cluster show {CLUSTER}")
-        with expect_only_containerd_replaced(soak, "fairlead-ingress"):
-            build_and_update(soak, patches, [program], 1)
-        after = soak.user.json(f"fairlead cluster show {CLUSTER}")
-        assert (after["revision"], after["images"]) == (before["revision"] + 2, before["images"])
-
-    check_step(soak, try_broken_patch)
 
 
 def test_update_builds_patches_that_are_newer_than_the_pins(soak, patches):

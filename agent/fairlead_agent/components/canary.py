@@ -17,6 +17,7 @@ from fairlead_agent.effects import ApplyResult
 from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
+from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
 Object = Mapping[str, Any]
@@ -37,6 +38,8 @@ async def check_canary(api: KubernetesApi, path: str, desired: Object) -> ApplyR
     if canary is not None and CANARY not in get_annotations(canary):
         return None
     has_new_image = not _list_images(desired) <= _list_images(live)
+    if has_new_image and canary is not None and _has_template(canary, desired) and _is_crashing(canary):
+        return _judge_canary(canary, live)
     nodes = await _list_serving_nodes(api, live) if has_new_image else []
     if canary is not None and not _is_current(canary, desired, nodes):
         await api.delete(canary_path, gracePeriodSeconds=0)  # Its node may be unreachable.
@@ -53,19 +56,29 @@ async def check_canary(api: KubernetesApi, path: str, desired: Object) -> ApplyR
         return None  # The user's quota or admission policy must not block security patches.
 
 
+async def is_mounted_by_ingress(api: KubernetesApi, path: str) -> bool:
+    """Return whether an object is a ConfigMap that the ingress needs until its canary passes. Raises `ApiFailure`."""
+    collection, _, name = path.rpartition("/")
+    if collection != f"/api/v1/namespaces/{INGRESS_NAMESPACE}/configmaps":
+        return False
+    daemon_sets = api.list_items(f"/apis/apps/v1/namespaces/{INGRESS_NAMESPACE}/daemonsets")
+    volumes = [volume async for item in daemon_sets for volume in get_list(_get_pod_spec(item), "volumes")]
+    return any(get_field(volume, "configMap", "name") == name for volume in volumes)
+
+
 async def _list_serving_nodes(api: KubernetesApi, live: Object) -> list[str]:
     pods = get_list(await api.read(build_pods_path(live)), "items")
     return sorted(pod["spec"]["nodeName"] for pod in pods if is_pod_serving(pod))
 
 
 def _judge_canary(canary: Object, live: Object) -> ApplyResult | None:
-    # Containers are always restarted, so only a kubelet without free resources causes the phase Failed.
-    if is_pod_serving(canary) or get_field(canary, "status", "phase") == "Failed":
+    has_no_room = _has_ended(canary) and not _list_statuses(canary)  # The kubelet has rejected the pod.
+    if is_pod_serving(canary) or has_no_room:
         return None
     subject = f"DaemonSet {live['metadata']['name']}"
     name = canary["metadata"]["name"]
     cause = next((f"; {problem}" for problem in list_pod_problems(canary)), "")
-    if any(status["restartCount"] >= MAX_RESTARTS for status in get_list(canary, "status", "containerStatuses")):
+    if _is_crashing(canary):
         message = f"{subject} keeps its current pods, because the new image crashes in pod {name}{cause}"
         return ApplyResult(False, False, message)
     return ApplyResult(False, True, f"{subject}: testing the new image in pod {name}{cause}", unready=True)
@@ -85,7 +98,24 @@ def _build_canary(live: Object, desired: Object, node: str) -> Object:
 
 
 def _is_current(canary: Object, desired: Object, nodes: Sequence[str]) -> bool:
-    return get_annotations(canary)[CANARY] == _hash_template(desired) and canary["spec"]["nodeName"] in nodes
+    was_evicted = _has_ended(canary) and bool(_list_statuses(canary))
+    return _has_template(canary, desired) and canary["spec"]["nodeName"] in nodes and not was_evicted
+
+
+def _has_template(canary: Object, desired: Object) -> bool:
+    return get_annotations(canary)[CANARY] == _hash_template(desired)
+
+
+def _has_ended(canary: Object) -> bool:
+    return get_field(canary, "status", "phase") in ("Failed", "Succeeded")
+
+
+def _is_crashing(canary: Object) -> bool:
+    return any(status["restartCount"] >= MAX_RESTARTS for status in _list_statuses(canary))
+
+
+def _list_statuses(canary: Object) -> Sequence[Object]:
+    return get_list(canary, "status", "containerStatuses")
 
 
 def _has_host_ports(daemon_set: Object) -> bool:

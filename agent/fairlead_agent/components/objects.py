@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from fairlead_agent.components.canary import check_canary
+from fairlead_agent.components.canary import check_canary, is_mounted_by_ingress
 from fairlead_agent.components.config_reloads import find_reload_problem
 from fairlead_agent.components.field_ownership import MANAGER
 from fairlead_agent.components.http_calls import HttpCalls
@@ -124,6 +124,8 @@ class KubernetesApplier:
     async def remove(self, path: str) -> ApplyResult:
         """Delete an object. An object that is already gone counts as a success."""
         try:
+            if await is_mounted_by_ingress(self._api, path):
+                return ApplyResult(False, True, "waiting for the rollout of the ingress", in_progress=True)
             await self._api.delete(path, propagationPolicy="Background")
         except ApiFailure as failure:
             return interpret_failure(failure, path)

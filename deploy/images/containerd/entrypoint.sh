@@ -11,16 +11,17 @@ open_files=1048576
 run_test_container() (
     PATH=$1:$PATH
     directory=$(mktemp -d)
+    name=test-${directory##*.}
     mkdir "$directory/rootfs"
     printf '%s\n' 'version = 3' 'imports = []' \
         'disabled_plugins = ["io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.grpc.v1.cri"]' \
         >"$directory/config.toml"
     containerd --config "$directory/config.toml" --root "$directory/root" --state "$directory/state" \
         --address "$directory/socket" --log-level fatal &
-    trap 'kill -KILL $! 2>/dev/null || true' EXIT
+    trap '{ kill -KILL $!; timeout 10 "$home/bin/runc" --root /run/containerd/runc/default delete --force "$name"; } 2>/dev/null || true' EXIT
     timeout 10 sh -c 'until [ -S "$0" ]; do sleep 0.05; done' "$directory/socket" &&
-        timeout -s KILL 20 ctr --address "$directory/socket" run --rm --null-io --seccomp --cgroup "/$cgroup-test" \
-            --mount "type=bind,src=$1,dst=/bin,options=rbind:ro" --rootfs "$directory/rootfs" "${directory##*.}" /bin/ctr --version
+        timeout -s KILL 20 ctr --address "$directory/socket" run --rm --null-io --seccomp --cgroup "/$cgroup-$name" \
+            --mount "type=bind,src=$1,dst=/bin,options=rbind:ro" --rootfs "$directory/rootfs" "$name" /bin/ctr --version
 )
 
 # containerd runs runc and the shim only for a new container, so its health check would not notice a broken build.

@@ -14,7 +14,8 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 
 
 def build_daemon_set(image):
-    workload = Workload("ingress", "traefik", image, {"ports": [{"containerPort": 80, "hostPort": 80}]})
+    pod = {"volumes": [{"configMap": {"name": "mounted"}}]}
+    workload = Workload("ingress", "traefik", image, {"ports": [{"containerPort": 80, "hostPort": 80}]}, pod)
     return add_annotations(workload.build_daemon_set("1"), {OWNER: "ingress"})
 
 
@@ -32,11 +33,14 @@ class Cluster:
         self.canary = None
         self.creation_status = 201
 
-    async def apply(self, image):
+    def connect(self):
         applier = KubernetesApplier("/client.crt", "/ca.crt")
         applier.close()
-        applier._spec_api = KubernetesApi(self)
-        return await applier.apply(to_object_spec(build_daemon_set(image), {}))
+        applier._api = applier._spec_api = KubernetesApi(self)
+        return applier
+
+    async def apply(self, image):
+        return await self.connect().apply(to_object_spec(build_daemon_set(image), {}))
 
     async def request(self, method, target, body, content_type, accept=""):
         if "/daemonsets/" in target:
@@ -44,6 +48,8 @@ class Cluster:
                 self.image = json.loads(body)["spec"]["template"]["spec"]["containers"][0]["image"]
             live = build_daemon_set(self.image)
             return 200, json.dumps(live | {"metadata": live["metadata"] | {"uid": "1"}})
+        if "/daemonsets?" in target:
+            return 200, json.dumps({"items": [build_daemon_set(self.image)]})
         if "/nodes/" in target:
             return 200, "{}"
         if "labelSelector" in target:
@@ -125,3 +131,21 @@ async def test_users_pod_with_the_same_name_is_kept(cluster):
     del cluster.canary["metadata"]["annotations"]
     await cluster.apply("old")
     assert cluster.canary is not None
+
+
+async def test_image_that_has_crashed_stays_out_after_a_reboot(cluster):
+    cluster.canary["status"] = build_crash(2) | {"phase": "Failed"}
+    cluster.nodes = []
+    assert ((await cluster.apply("new")).retry, cluster.image) == (False, "old")
+
+
+async def test_evicted_canary_is_created_again(cluster):
+    cluster.canary["status"] = build_crash(0) | {"phase": "Failed"}
+    await cluster.apply("new")
+    assert (cluster.image, cluster.canary["status"]) == ("old", {})
+
+
+@pytest.mark.parametrize(("name", "is_deleted"), [("mounted", False), ("other", True)])
+async def test_config_map_stays_while_the_daemon_set_mounts_it(name, is_deleted):
+    result = await Cluster().connect().remove(f"/api/v1/namespaces/fairlead-ingress/configmaps/{name}")
+    assert (result.applied, result.in_progress) == (is_deleted, not is_deleted)

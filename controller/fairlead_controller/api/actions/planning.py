@@ -139,7 +139,9 @@ async def compute_plan(
         image_pins, held_notes = await _exclude_reverted_builds(deps, source, newest, image_pins)
         source = replace(source, notes=(*source.notes, *held_notes))
     edition = kept.edition if kept else LATEST_EDITION
-    if newest is not None and Edition.PUBLIC_SERVERS <= edition < Edition.APPLICATION_UPTIME:
+    # After a failed canary, the pods of the last applied revision still run.
+    keeps_pods = undo_of is not None and last_applied is not None and undo_of.revision == last_applied.revision
+    if newest is not None and not keeps_pods and Edition.PUBLIC_SERVERS <= edition < Edition.APPLICATION_UPTIME:
         image_pins = add_gate_pin(image_pins, newest, deps.images.get_platform_images)
     releases = await _read_release_inputs(deps, newest, source.spec, chart_hooks, is_undo)
     if source.revision:  # An update must not repeat the hooks of a failed Helm release.

@@ -80,7 +80,7 @@ def add_gate_pin(pins: ImagePins, previous: Cluster, lookup: ImageLookup) -> Ima
     """Return the pins of an update or an undo to an edition without the gate.
 
     A pod without the gate starts with status 404 and a self-signed certificate. The gate is therefore added when the
-    pods are replaced anyway, and is never removed again.
+    pods are replaced anyway, and stays in an undo.
     """
     release = catalog.get_cluster_release(previous)
     gate = release.get_image(GATE)
@@ -91,7 +91,7 @@ def add_gate_pin(pins: ImagePins, previous: Cluster, lookup: ImageLookup) -> Ima
         return {**pins, gate: previous.image_pins[gate]}
     old_builds = previous.image_pins.get(traefik, {})
     gate_builds = {platform: image.image_id for platform, image in lookup(gate).items()}
-    is_replaced = pins.get(traefik) != old_builds
+    is_replaced = pins.get(traefik, {}) != old_builds
     is_available = bool(gate_builds) and old_builds.keys() <= gate_builds.keys()
     return {**pins, gate: gate_builds} if is_replaced and is_available else pins
 
