@@ -31,6 +31,7 @@ pytestmark = pytest.mark.timeout(3600)
 RELEASE_COMMIT = "39f64b80"
 RELEASED_CONTAINERD = "fairlead/containerd:2.4.3-1"
 LATER_RUNC, LATER_TRAEFIK = add_patches(PINNED_RUNC, 2), add_patches(PINNED_TRAEFIK, 2)
+PINS = "fairlead_wire/images/versions.toml"
 OPTIONS = "--skip-check etcd-disk -y"
 RUNC = f"{CONTAINERD_HOME}/bin/runc"
 
@@ -65,8 +66,12 @@ def soak(upstream, tmp_path_factory):
             run_on_server(node, "ufw allow 7073/tcp")
         trust_local_cas(soak.model.controller)
         upgrade_fairlead(soak)
+        soak.check_leaks()  # 0.4.0 has no leak guard, so the packets of its installation do not count.
 
     with run_soak_lab(provide_both_versions, install_and_upgrade) as running:
+        # The stand-in's checksums differ in each run, and a kept lab has those of the first.
+        [pins] = running.user.home.glob(f"venv/lib/*/site-packages/{PINS}")
+        pins.write_bytes((upstream[1] / "proto" / PINS).read_bytes())
         yield running
 
 
