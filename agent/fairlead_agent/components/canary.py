@@ -57,9 +57,12 @@ async def check_canary(api: KubernetesApi, path: str, desired: Object) -> ApplyR
 
 
 async def is_mounted_by_ingress(api: KubernetesApi, path: str) -> bool:
-    """Return whether an object is a ConfigMap that the ingress needs until its canary passes. Raises `ApiFailure`."""
+    """Return whether an object is an older edition's ConfigMap that the ingress needs if its canary fails.
+
+    That ConfigMap is left behind. Its deletion cannot wait, because an unfinished deletion hides the add-on's failure.
+    """
     collection, _, name = path.rpartition("/")
-    if collection != f"/api/v1/namespaces/{INGRESS_NAMESPACE}/configmaps":
+    if collection != f"/api/v1/namespaces/{INGRESS_NAMESPACE}/configmaps" or not name.startswith("middlewares-"):
         return False
     daemon_sets = api.list_items(f"/apis/apps/v1/namespaces/{INGRESS_NAMESPACE}/daemonsets")
     volumes = [volume async for item in daemon_sets for volume in get_list(_get_pod_spec(item), "volumes")]

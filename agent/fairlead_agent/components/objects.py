@@ -124,9 +124,8 @@ class KubernetesApplier:
     async def remove(self, path: str) -> ApplyResult:
         """Delete an object. An object that is already gone counts as a success."""
         try:
-            if await is_mounted_by_ingress(self._api, path):
-                return ApplyResult(False, True, "waiting for the rollout of the ingress", in_progress=True)
-            await self._api.delete(path, propagationPolicy="Background")
+            if not await is_mounted_by_ingress(self._api, path):
+                await self._api.delete(path, propagationPolicy="Background")
         except ApiFailure as failure:
             return interpret_failure(failure, path)
         return ApplyResult(True)

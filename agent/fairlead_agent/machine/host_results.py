@@ -191,7 +191,7 @@ def record_removal(view: View, instruction: RemoveObject | UndoHost, value: obje
         return _mark_removal_done(view, removal, " ".join(value) if isinstance(value, tuple) else "")
     if value.applied:
         return _mark_removal_done(view, removal, value.message)
-    failures = 1 if value.in_progress else view.count_failures(removal.key) + 1
+    failures = view.count_failures(removal.key) + 1
     delay = _RETRY_SECONDS[min(failures, len(_RETRY_SECONDS)) - 1]
     backoff = Backoff(failures, now.monotonic + delay, value.message)
     return replace(view, backoffs={**view.backoffs, removal.key: backoff})

@@ -14,7 +14,7 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 
 
 def build_daemon_set(image):
-    pod = {"volumes": [{"configMap": {"name": "mounted"}}]}
+    pod = {"volumes": [{"configMap": {"name": "middlewares-1"}}]}
     workload = Workload("ingress", "traefik", image, {"ports": [{"containerPort": 80, "hostPort": 80}]}, pod)
     return add_annotations(workload.build_daemon_set("1"), {OWNER: "ingress"})
 
@@ -30,6 +30,7 @@ class Cluster:
     def __init__(self):
         self.image = "old"
         self.nodes = ["web-1", "web-2"]
+        self.methods = []
         self.canary = None
         self.creation_status = 201
 
@@ -43,6 +44,7 @@ class Cluster:
         return await self.connect().apply(to_object_spec(build_daemon_set(image), {}))
 
     async def request(self, method, target, body, content_type, accept=""):
+        self.methods.append(method)
         if "/daemonsets/" in target:
             if method == "PATCH":
                 self.image = json.loads(body)["spec"]["template"]["spec"]["containers"][0]["image"]
@@ -145,7 +147,8 @@ async def test_evicted_canary_is_created_again(cluster):
     assert (cluster.image, cluster.canary["status"]) == ("old", {})
 
 
-@pytest.mark.parametrize(("name", "is_deleted"), [("mounted", False), ("other", True)])
+@pytest.mark.parametrize(("name", "is_deleted"), [("middlewares-1", False), ("middlewares-2", True)])
 async def test_config_map_stays_while_the_daemon_set_mounts_it(name, is_deleted):
-    result = await Cluster().connect().remove(f"/api/v1/namespaces/fairlead-ingress/configmaps/{name}")
-    assert (result.applied, result.in_progress) == (is_deleted, not is_deleted)
+    cluster = Cluster()
+    result = await cluster.connect().remove(f"/api/v1/namespaces/fairlead-ingress/configmaps/{name}")
+    assert (result.applied, "DELETE" in cluster.methods) == (True, is_deleted)
