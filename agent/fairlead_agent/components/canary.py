@@ -49,11 +49,13 @@ async def check_canary(api: KubernetesApi, path: str, desired: Object) -> ApplyR
     if canary is not None:
         return _judge_canary(canary, live)
     try:
-        return _judge_canary(await api.create(collection, _build_canary(live, desired, nodes[0])), live)
+        await api.create(collection, _build_canary(live, desired, nodes[0]))
     except ApiFailure as failure:
-        if failure.is_temporary:
+        if not failure.is_temporary:
+            return None  # The user's quota or admission policy must not block security patches.
+        if failure.status != 409:  # With that status, another agent has just created the canary.
             raise
-        return None  # The user's quota or admission policy must not block security patches.
+    return _judge_canary(await api.read(canary_path), live)
 
 
 async def is_mounted_by_ingress(api: KubernetesApi, path: str) -> bool:
