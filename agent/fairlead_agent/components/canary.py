@@ -108,7 +108,7 @@ def _is_current(canary: Object, desired: Object, nodes: Sequence[str]) -> bool:
 
 
 def _has_template(canary: Object, desired: Object) -> bool:
-    return get_annotations(canary)[CANARY] == _hash_template(desired)
+    return str(get_annotations(canary)[CANARY]) == _hash_template(desired)
 
 
 def _has_ended(canary: Object) -> bool:
