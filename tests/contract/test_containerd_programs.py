@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from fairlead_agent.machine.exit_reason import extract_exit_reason, is_same_reason, is_transient
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.host import docker
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME
@@ -33,9 +34,13 @@ def test_runc_is_replaced_unless_only_the_installed_one_works(image, tmp_path, o
     def install_programs(change):
         script = f"{change}; sed '/^install_programs$/q' /usr/local/bin/run-containerd >/install; sh /install"
         options = ["--rm", "--privileged", "--cgroupns=host", "--network=none", f"-v={tmp_path}:{CONTAINERD_HOME}"]
-        return subprocess.call(["docker", "run", *options, "--entrypoint=sh", image, "-c", script], timeout=120)
+        command = ["docker", "run", *options, "--entrypoint=sh", image, "-c", script]
+        return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
-    assert install_programs(old) == 0
+    assert install_programs(old).returncode == 0
     installed = (tmp_path / "bin/runc").read_bytes()
-    has_succeeded = install_programs(new) == 0
+    has_succeeded = install_programs(new).returncode == 0
     assert (has_succeeded, (tmp_path / "bin/runc").read_bytes() != installed) == (is_replaced, is_replaced)
+    if not is_replaced:  # Otherwise, the agent would wait for the start timeout, and the node would become NotReady.
+        first, second = (extract_exit_reason(install_programs(new).stderr) for _ in range(2))
+        assert (bool(first), is_same_reason(first, second), is_transient(first)) == (True, True, False)

@@ -10,9 +10,10 @@ open_files=1048576
 # Runs one container with the programs in the directory $1, under a temporary containerd.
 run_test_container() (
     PATH=$1:$PATH
-    directory=$(mktemp -d)
-    name=test-${directory##*.}
-    mkdir "$directory/rootfs"
+    # Errors quote this name. The agent falls back early only if repeated errors differ in nothing but numbers.
+    name=test-$(date +%s%N)
+    directory=/tmp/$name
+    mkdir -p "$directory/rootfs"
     printf '%s\n' 'version = 3' 'imports = []' \
         'disabled_plugins = ["io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.grpc.v1.cri"]' \
         >"$directory/config.toml"
