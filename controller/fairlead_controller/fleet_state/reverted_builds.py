@@ -15,6 +15,7 @@ from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.desired.image_pins import ImageLookup, is_build_served
 from fairlead_controller.plan.status.spec_changes import IMAGES, list_changed_paths
 from fairlead_controller.store.port import Repositories, RevisionSummary, Store
+from fairlead_wire.images.references import normalize_reference
 
 
 async def read_held_pins(store: Store, cluster: Cluster, lookup: ImageLookup) -> ImagePins:
@@ -29,6 +30,12 @@ async def read_held_pins(store: Store, cluster: Cluster, lookup: ImageLookup) ->
         return {}
     reverted = await store.read(lambda repositories: _list_reverted_tags(repositories, cluster, rebuilt))
     return {reference: cluster.image_pins[reference] for reference in reverted}
+
+
+def list_recorded_tags(repositories: Repositories, cluster: str) -> set[str]:
+    """Return the full references of the tags in all stored revisions of a cluster."""
+    history = repositories.clusters.list_revisions(cluster)
+    return {normalize_reference(reference) for revision in history for reference in revision.image_pins}
 
 
 def _list_reverted_tags(

@@ -191,7 +191,7 @@ _BUNDLED_IMAGES = frozenset(
     reference
     for images in (*(release.images for release in RELEASES.values()), *_IMAGES_BEFORE_EDITION.values())
     for reference in images.values()
-) | {_LAB_POD_IMAGE}
+) | {_LAB_POD_IMAGE, *_UNRECORDED_IMAGES}
 
 
 def is_public_image(reference: str) -> bool:
@@ -209,8 +209,12 @@ def is_patched_image(reference: str) -> bool:
 
 
 def is_pushed_image(reference: str) -> bool:
-    """Return whether the full reference of a tag names a user's image, which no bundle can provide."""
-    return not is_public_image(reference) and not is_own_image(reference)
+    """Return whether the full reference of a tag may name a user's image, which no released bundle can provide.
+
+    A user's image can have the same name as a patch from `fairlead update`, so those patches count too.
+    """
+    is_later_patch = is_patched_image(reference) and reference not in _BUNDLED_IMAGES
+    return not is_own_image(reference) and (is_later_patch or not is_public_image(reference))
 
 
 def is_supported(version: str) -> bool:

@@ -18,6 +18,7 @@ from fairlead_testing.controller.api_server import ThreadedServer, run_threaded_
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
+from fairlead_wire.images import versions
 from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.images.references import normalize_reference
 
@@ -139,6 +140,21 @@ def test_a_reverted_build_stays_out_until_an_update(fairlead: Run, cluster: str,
 
     update_api_proxy(fairlead, cluster)
     assert reverted in list_running_images(fairlead)
+
+
+def test_a_reverted_patch_does_not_replace_a_missing_pin(beside, fairlead: Run, cluster: str, monkeypatch) -> None:
+    program = versions.PROGRAMS["coredns"]
+    pinned, patch = (f"{versions.get_series(program.version)}.{number}" for number in (80, 90))
+    import_image(beside, versions.format_image("coredns", {"coredns": patch}), "1")
+    update = clusters_pb2.VersionUpdate(cluster=f"clusters/{cluster}", versions={"coredns": patch})
+    access = FleetAccess("", context=contexts.find("test"))
+    access.call(lambda client: client.clusters.ApplyCluster, clusters_pb2.ApplyClusterRequest(update=update))
+    assert fairlead(*APPLY).code == 0
+    assert fairlead("rollout", "undo", cluster, "--yes").code == 0
+
+    monkeypatch.setitem(versions.PROGRAMS, "coredns", replace(program, version=pinned))
+    plan = json.dumps(read_json(fairlead, *PLAN))
+    assert (f":v{pinned}" in plan, f":v{patch}" in plan) == (True, False)
 
 
 def test_a_later_import_replaces_a_reverted_build(beside, fairlead: Run, reverted: str) -> None:

@@ -5,8 +5,10 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import choose_release, iter_pinned_builds, merge_pins, record_versions
+from fairlead_controller.plan.rollout.superseded_images import ImageUse, select_superseded
 from fairlead_testing.planner.world import build_cluster
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images import versions
@@ -89,9 +91,17 @@ def test_a_recorded_version_is_not_a_build():
     assert list(iter_pinned_builds(build_revision().image_pins)) == []
 
 
-def test_upstream_patches_are_not_users_images():
-    assert not any(map(catalog.is_pushed_image, list_tags(AHEAD)))
+def test_an_image_that_is_named_like_a_patch_is_copied_as_a_users_image():
+    assert not any(map(catalog.is_pushed_image, list_tags({})))
+    assert not catalog.is_pushed_image("docker.io/library/traefik:v3.8.0")
+    assert catalog.is_pushed_image("docker.io/library/traefik:v3.8.90")
     assert catalog.is_pushed_image("docker.io/library/traefik:v2.11.0")
+
+
+def test_prune_deletes_an_older_patch_only_if_a_revision_has_recorded_it():
+    users, ours = "registry.k8s.io/etcd:3.6.4-0", "registry.k8s.io/etcd:3.6.5-0"
+    tags = {name: {"linux/amd64": FleetImage(name, "", "", {}, 0.0)} for name in (users, ours)}
+    assert [*select_superseded(tags, ImageUse(list_tags({}), set(), {ours}))] == [ours]
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from fairlead_controller.api.actions.agent_support import (
     check_firewall_support,
@@ -17,7 +18,7 @@ from fairlead_controller.api.actions.encryption_changes import preview_encryptio
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.fleet_state.activities import check_effects
-from fairlead_controller.fleet_state.reverted_builds import read_held_pins
+from fairlead_controller.fleet_state.reverted_builds import list_recorded_tags, read_held_pins
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins
@@ -132,7 +133,7 @@ async def compute_plan(
     if newest is not None and undo_of is None:
         spec, kept_notes = keep_protections(source.spec, newest)
         source = replace(source, spec=spec, notes=(*source.notes, *kept_notes))
-    image_pins = undo_of.image_pins if undo_of else _choose_image_pins(deps, source, newest)
+    image_pins = undo_of.image_pins if undo_of else await _choose_image_pins(deps, source, newest)
     is_undo = undo_of is not None
     kept = undo_of or (newest if _is_patch_update(source, newest) else None)
     if newest is not None and kept is None:
@@ -319,13 +320,17 @@ def _is_patch_update(source: SpecSource, newest: Cluster | None) -> bool:
     return len({catalog.get_minor_version(item.spec.kubernetes) for item in (source.spec, newest.spec)}) == 1
 
 
-def _choose_image_pins(deps: ApiDependencies, source: SpecSource, newest: Cluster | None) -> ImagePins:
+async def _choose_image_pins(deps: ApiDependencies, source: SpecSource, newest: Cluster | None) -> ImagePins:
     """Return the versions and builds for a spec's revision. While the registry is not running, no build changes."""
     images, version = deps.images, source.spec.spec.kubernetes
     # After a restore of the database, the nodes can run patches that its revision does not have.
     reports = (agent.assignment for agent in deps.sessions.get_ahead_agents().values())
     running = [list_running_versions(item) for item in reports if item and item.cluster == source.spec.name]
     release = choose_release(version, newest, images.expected.tags, source.versions, running)
+    if newest is not None and release != choose_release(version, newest, (), source.versions, running):
+        # An imported patch replaces a missing one, but it must not be a patch that the cluster has reverted.
+        recorded = await deps.store.read(partial(list_recorded_tags, cluster=newest.name))
+        release = choose_release(version, newest, images.expected.tags.keys() - recorded, source.versions, running)
     is_update = _is_patch_update(source, newest)
     has_pinned_builds = (
         newest is not None and newest.edition >= Edition.PUBLIC_SERVERS and any(newest.image_pins.values())

@@ -8,6 +8,7 @@ from importlib.metadata import version
 import structlog
 
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.fleet_state.reverted_builds import list_recorded_tags
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet_image import TaggedImages
@@ -43,15 +44,17 @@ def read_image_use(repositories: Repositories) -> ImageUse:
     retained = set(map(strip_build_tag, list_pinned_images(repositories)))
     nodes = (node for node in repositories.nodes.all() if not node.revoked)
     retained |= {f"{catalog.AGENT_REPOSITORY}:{node.facts.agent_version}" for node in nodes}
+    recorded: set[str] = set()
     for cluster in repositories.clusters.all():
         current |= _list_revision_tags(cluster)
+        recorded |= list_recorded_tags(repositories, cluster.name)
         snapshots = [record for record in repositories.snapshots.all(cluster.name) if not record.is_deleted]
         for number in list_kept_revisions(cluster, snapshots):
             if revision := repositories.clusters.get(cluster.name, number):
                 retained |= _list_revision_tags(revision)
         for release in filter(catalog.is_supported, {record.kubernetes_version for record in snapshots}):
             retained |= list_kubernetes_release_tags(catalog.get_kubernetes_release(release))
-    return ImageUse(current, retained)
+    return ImageUse(current, retained, recorded)
 
 
 async def delete_tags(deps: ApiDependencies, tags: TaggedImages) -> tuple[TaggedImages, int]:

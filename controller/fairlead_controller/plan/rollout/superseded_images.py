@@ -26,10 +26,14 @@ _VERSION = re.compile(r"v?\d+(\.\d+)+(-\d+)?(-runc\d+(\.\d+)+)?")
 
 @dataclass(frozen=True)
 class ImageUse:
-    """Full references of tags. Clusters and the controller run `current`. Rollbacks and agents need `retained`."""
+    """Full references of tags. Clusters and the controller run `current`. Rollbacks and agents need `retained`.
+
+    `recorded` has the tags of all stored revisions, which distinguishes a cluster's patch from a user's image.
+    """
 
     current: Set[str]
     retained: Set[str]
+    recorded: Set[str] = frozenset()
 
 
 def select_superseded(tags: TaggedImages, use: ImageUse) -> TaggedImages:
@@ -39,7 +43,7 @@ def select_superseded(tags: TaggedImages, use: ImageUse) -> TaggedImages:
         for version in catalog.RELEASES
         for edition in Edition
         for tag in list_kubernetes_release_tags(catalog.get_kubernetes_release(version, edition))
-    }.union(filter(catalog.is_patched_image, tags))
+    }.union(use.recorded)
     # Users often push these themselves.
     catalog_tags = {tag for tag in catalog_tags if not tag.startswith("docker.io/library/")}
     candidates = [
