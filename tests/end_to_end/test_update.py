@@ -16,7 +16,8 @@ from fairlead_testing.lab.fresh_clone import trust_local_cas
 from fairlead_testing.lab.released_lab import install_release
 from fairlead_testing.lab.systemd_servers import run_on_server
 from fairlead_testing.lab.workstation import create_bundle, install_wheel
-from fairlead_testing.soak.cluster import APPLY, CLUSTER, CURRENT_VERSION, SSH_OPTIONS
+from fairlead_testing.soak.application import SITE
+from fairlead_testing.soak.cluster import APPLY, CLUSTER, CURRENT_VERSION, SSH_OPTIONS, WAIT_SECONDS
 from fairlead_testing.soak.history import History, Probe
 from fairlead_testing.soak.preparation import install_with_application, run_soak_lab
 from fairlead_testing.soak.runner import StepRecord, format_table, run_step
@@ -199,6 +200,9 @@ def test_fairlead_with_older_pins_downgrades_nothing(soak):
     def upgrade_and_apply(soak):
         upgrade_fairlead(soak)
         soak.user.run(APPLY)
+        # Only new pods have the shorter tolerations that the limits of the takeover assume.
+        soak.kubectl(f"rollout restart deployment/{SITE}")
+        soak.kubectl(f"rollout status deployment/{SITE} --timeout={WAIT_SECONDS}s")
         assert_later_patches_run(soak)
 
     check_step(soak, upgrade_and_apply, INGRESS_RESTART_LIMITS)

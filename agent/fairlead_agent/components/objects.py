@@ -16,6 +16,7 @@ from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.manifest_objects import BlockedError, ManifestApplier
 from fairlead_agent.components.readiness import (
     build_pods_path,
+    count_updated_pods,
     find_readiness_problem,
     is_node_offline,
     list_suspect_nodes,
@@ -102,7 +103,9 @@ class KubernetesApplier:
             problem = find_readiness_problem(live, pods, [name for name in suspects if await self._is_offline(name)])
         if not problem and live["kind"] in ("Deployment", "DaemonSet") and not await self._controllers.have_started():
             problem = f"{live['kind']} {live['metadata']['name']}: waiting for kube-controller-manager to check it"
-        return ApplyResult(False, True, problem, unready=True) if problem else ApplyResult(True)
+        if not problem:
+            return ApplyResult(True)
+        return ApplyResult(False, True, problem, unready=True, updated_pods=count_updated_pods(live))
 
     async def _is_offline(self, node: str) -> bool:
         with suppress(ApiFailure):

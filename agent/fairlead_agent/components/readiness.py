@@ -22,12 +22,10 @@ def find_readiness_problem(live: Object, pods: Sequence[Object] = (), offline_no
     If its `pods` are passed, the message includes the cause found in them. A DaemonSet needs no pod on
     `offline_nodes`.
     """
-    generation = live["metadata"].get("generation", 0)
-    is_observed = live.get("status", {}).get("observedGeneration", generation) >= generation
     failed_nodes = {*offline_nodes, *(pod["spec"].get("nodeName") for pod in pods if _is_on_failed_node(pod))}
     problem = (
         _READINESS_CHECKS.get(live["kind"], _assume_ready)(live, len(failed_nodes))
-        if is_observed
+        if _is_observed(live)
         else "waiting for the rollout to start"
     )
     if not problem:
@@ -35,6 +33,11 @@ def find_readiness_problem(live: Object, pods: Sequence[Object] = (), offline_no
     current_pods = (pod for pod in pods if not find_shutdown_time(pod))
     pod_problem = next((reason for pod in current_pods for reason in list_pod_problems(pod)), "")
     return "; ".join(filter(None, (f"{live['kind']} {live['metadata']['name']}: {problem}", pod_problem)))
+
+
+def count_updated_pods(live: Object) -> int:
+    """Return the number of a DaemonSet's pods that have its current template, or 0 for another kind."""
+    return int(live.get("status", {}).get("updatedNumberScheduled", 0)) if _is_observed(live) else 0
 
 
 def build_pods_path(live: Object) -> str:
@@ -76,6 +79,12 @@ def find_shutdown_time(pod: Object) -> str:
     disruption = _get_condition(pod, "DisruptionTarget")
     # An eviction has the same reason code.
     return (disruption.get("lastTransitionTime") or "") if "node shutdown" in disruption.get("message", "") else ""
+
+
+def _is_observed(live: Object) -> bool:
+    """Return whether an object's status describes its current spec."""
+    generation = live["metadata"].get("generation", 0)
+    return bool(live.get("status", {}).get("observedGeneration", generation) >= generation)
 
 
 def _assume_ready(live: Object, failed_nodes: int) -> str:

@@ -98,8 +98,11 @@ def record_object_apply(view: View, instruction: ApplyObject, value: ApplyResult
     state = ObjectState(spec.digest, value.applied, value.retry, value.message, due, failures, reason=value.reason)
     baseline = view.get_object_state(spec) or state
     state = replace(state, payload=value.payload or baseline.payload, was_healthy=value.applied or baseline.was_healthy)
+    state = replace(state, updated_pods=max(value.updated_pods, baseline.updated_pods))
     if value.unready:
-        ready_deadline = _compute_ready_deadline(view, spec, baseline.ready_deadline, now)
+        # The timeout applies to each step of a rollout, so that a cluster of any size can finish it.
+        previous_deadline = inf if value.updated_pods > baseline.updated_pods else baseline.ready_deadline
+        ready_deadline = _compute_ready_deadline(view, spec, previous_deadline, now)
         interval = _NO_CNI_INTERVAL_SECONDS if _lacks_cni(view) else _UNREADY_INTERVAL_SECONDS
         due = now.compute_next_tick(interval if now.monotonic < ready_deadline else READY_INTERVAL_SECONDS)
         state = replace(state, ready_deadline=ready_deadline, due=due)

@@ -86,6 +86,7 @@ class ApplyResult:
     - `in_progress`: nothing has failed, and another check is worthwhile soon.
     - `unready`: the API server responded, but the object is not ready. If that persists, it counts as a failure.
     - `reason`: the code for `message`. An applied object with a reason needs a user's attention.
+    - `updated_pods`: the number of an unready DaemonSet's pods that have its current template.
     """
 
     applied: bool
@@ -95,6 +96,7 @@ class ApplyResult:
     in_progress: bool = False
     unready: bool = False
     reason: ObservationReason = ObservationReason.UNSPECIFIED
+    updated_pods: int = 0
 
 
 class FailureKind(StrEnum):

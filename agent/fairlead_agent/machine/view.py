@@ -158,7 +158,8 @@ class ObjectState:
     """The result of the last attempt to apply the object with this digest.
 
     `attempted_at` and `due` are the monotonic times of that result and of the next attempt. An object counts as failed
-    if an attempt after `ready_deadline` finds it unready. See `outcomes.ApplyResult` for `payload`.
+    if an attempt after `ready_deadline` finds it unready. See `outcomes.ApplyResult` for `payload`, and for
+    `updated_pods`, of which this is the highest value so far.
     """
 
     digest: str
@@ -172,6 +173,7 @@ class ObjectState:
     was_healthy: bool = False
     reason: ObservationReason = ObservationReason.UNSPECIFIED
     attempted_at: float = -inf
+    updated_pods: int = 0
 
     @property
     def has_failed(self) -> bool:

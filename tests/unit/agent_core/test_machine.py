@@ -9,6 +9,7 @@ import pytest
 from fairlead_agent.machine.decide import choose_instructions, compute_sleep_seconds, mark_in_flight
 from fairlead_agent.machine.events import record_assignment
 from fairlead_agent.machine.health import create_health
+from fairlead_agent.machine.host_results import record_object_apply
 from fairlead_agent.machine.instructions import (
     AbortReplacement,
     ApplyObject,
@@ -298,3 +299,13 @@ def test_late_result_for_unassigned_item_leaves_no_state(instruction: Instructio
     )
     validate_view(view)
     assert [*view.files, *view.objects, *view.removals, *view.check_statuses] == []
+
+
+@pytest.mark.parametrize(("counts", "has_failed"), [((1, 2, 3, 4), False), ((1, 1, 1, 1), True), ((2, 1, 2, 1), True)])
+def test_rollout_fails_only_without_progress(counts, has_failed) -> None:
+    view = record_assignment(View(docker_up=True, listed=True, online=True), build_assignment(ROLE), {}, NOW)
+    for step, count in enumerate(counts):
+        now = replace(NOW, monotonic=NOW.monotonic + 200 * step)
+        result = ApplyResult(False, True, unready=True, updated_pods=count)
+        view = record_object_apply(view, ApplyObject(ROLE), result, now)
+    assert view.objects[ROLE.name].has_failed == has_failed

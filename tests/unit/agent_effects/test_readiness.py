@@ -5,7 +5,7 @@ import json
 import pytest
 
 from fairlead_agent.components.objects import interpret_failure
-from fairlead_agent.components.readiness import find_readiness_problem
+from fairlead_agent.components.readiness import count_updated_pods, find_readiness_problem
 from fairlead_agent.kubernetes.errors import ApiFailure
 
 
@@ -86,3 +86,8 @@ def test_scheduler_message_omits_claims_and_preemption(claims):
     pod = build_pod(PodScheduled=False)
     pod["status"]["conditions"][0]["message"] = f"{cause}. {claims}preemption: 0/3 nodes are available."
     assert find_readiness_problem(build_object("Job"), [pod]).endswith(cause)
+
+
+@pytest.mark.parametrize(("observed", "count"), [(1, 0), (2, 3)])
+def test_pods_of_the_previous_template_do_not_count_as_updated(observed, count):
+    assert count_updated_pods(build_object("DaemonSet", observedGeneration=observed, updatedNumberScheduled=3)) == count
