@@ -111,7 +111,7 @@ def _is_bundle_insufficient(context: typer.Context, plan: clusters_pb2.PlanClust
 
     access = FleetAccess("", context=contexts.find(get_global_options(context).context))
     try:
-        with plan_order(order_added_images(access, plan), route, access, "") as steps:
+        with plan_order(order_added_images(access, plan), route, access, "", "") as steps:
             return not steps.steps
     except FairleadError:
         return True

@@ -125,11 +125,10 @@ def update(
     document = opened.opened.document if opened and opened.opened else None
     options = UpdateOptions(route, run.program, kubernetes, [item.lower() for item in only or ()], rebuild, document)
     survey = run_with_client(context, partial(survey_cluster, cluster, options))
-    if check or not (survey.has_updates or bundle):
+    if check or not survey.has_updates:
         print_result(output, _to_document(survey), lambda: format_survey(survey) + format_advice(survey))
         raise typer.Exit(EXIT_HAS_UPDATES if survey.has_updates else int(bool(survey.failures)))
-    if survey.has_updates:
-        print_err(format_survey(survey))
+    print_err(format_survey(survey))
     fleet = contexts.find(get_global_options(context).context)
     access = FleetAccess(format_command(context), skip_checks or (), survey.cluster, fleet)
     operation = UpdateRollout(run, access, cluster, survey, options, Path(file)).roll_out(yes, dry_run)

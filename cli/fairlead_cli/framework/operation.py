@@ -119,15 +119,15 @@ def needs_approval(operation: Operation) -> bool:
 
 
 @contextmanager
-def handle_interrupt(watch_command: str, cancel_command: str = "") -> Iterator[None]:
-    """Explain after Ctrl-C that the operation is not canceled, and exit."""
+def handle_interrupt(watch_command: str, cancel_command: str = "", note: str = "") -> Iterator[None]:
+    """Explain after Ctrl-C that the operation is not canceled, add the `note`, and exit."""
     try:
         yield
     except KeyboardInterrupt:
         cancel = f", or `{cancel_command}` to cancel it" if cancel_command else ""
         print_err(
             "\nStopped watching. If the operation has started, it continues in the background. Run "
-            f"`{watch_command}` to resume watching{cancel}."
+            f"`{watch_command}` to resume watching{cancel}.{note and f' {note}'}"
         )
         raise typer.Exit(EXIT_INTERRUPTED) from None
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -71,8 +72,9 @@ def add_missing_images(context: typer.Context, plan: ClusterPlan) -> bool:
     access = FleetAccess(format_command(context), context=contexts.find(options.context))
     order = order_added_images(access, plan)
     then = f"{options.program} bundle import bundle.tar && {access.retry_command}"
+    on_host = f"{options.program} install HOST --images-only -f {shlex.quote(str(context.params['file']))}"
     route = find_route(context)
-    with plan_order(order, route, access, then) as steps:
+    with plan_order(order, route, access, then, on_host) as steps:
         if steps.changes:
             print_err(f"The spec needs {order.describe()}.\n\n{steps.format_changes()}\n")
         run_order(steps, route, access)
@@ -103,10 +105,11 @@ def order_added_images(access: FleetAccess, plan: ClusterPlan) -> ImageOrder:
 
 
 @contextmanager
-def plan_order(order: ImageOrder, route: SupplyRoute, access: FleetAccess, then: str) -> Iterator[Plan]:
+def plan_order(order: ImageOrder, route: SupplyRoute, access: FleetAccess, then: str, on_host: str) -> Iterator[Plan]:
     """Yield the steps that obtain and import the images, and keep their SSH connection open.
 
     If the route does not work, the error has the command that creates a bundle, followed by `then`.
+    `on_host` is a command that obtains the images on the server HOST, and accepts --skip-check.
     """
     plan = Plan()
     advice = f"On a machine with Docker and internet access, run `{order.format_bundle_command()}`. Then run `{then}`."
@@ -119,11 +122,11 @@ def plan_order(order: ImageOrder, route: SupplyRoute, access: FleetAccess, then:
     elif route.host is None:
         raise Refused(
             f"The fleet needs {order.describe()}, but this machine has no record of the controller's server.",
-            "Add `--host [USER@]HOST` for that server. Without SSH: " + advice,
+            f"Run `{on_host}`, where HOST is that server. Without SSH: {advice}",
             reason=Reason.IMAGE_NOT_FOUND,
         )
     else:
-        with _open_builder(plan, order, route, access, advice):
+        with _open_builder(plan, order, route, access, advice, on_host):
             yield plan
 
 
@@ -164,12 +167,12 @@ def _add_bundle_step(plan: Plan, order: ImageOrder, source: BundleSource, access
 
 @contextmanager
 def _open_builder(
-    plan: Plan, order: ImageOrder, route: SupplyRoute, access: FleetAccess, advice: str
+    plan: Plan, order: ImageOrder, route: SupplyRoute, access: FleetAccess, advice: str, on_host: str
 ) -> Iterator[None]:
     config, password = (Path(path) if path else None for path in (route.ssh_config, route.password_file))
     fleet = access.get_context()
     with ExitStack() as stack:
-        with _add_next_step(f"If the controller is on another server, use `fairlead update --host`. {advice}"):
+        with _add_next_step(f"If the controller has moved to the server HOST, run `{on_host}`. Without SSH: {advice}"):
             print_err(f"Checking {route.host or 'this server'}…")
             [server] = inspect_servers(
                 stack.enter_context(connect_hosts([route.host] if route.host else [], config, password))
@@ -181,5 +184,12 @@ def _open_builder(
         if others := sorted(set(order.platforms) - set(images.platforms)):
             raise Refused(f"{server.host.name} cannot build the images for {', '.join(others)}.", advice)
         wait_for_refill(access, lambda status: print_err(f"The controller is {status}…"))
-        add_supply_steps(plan, images, access)
+        try:
+            add_supply_steps(plan, images, access)
+        except Refused as error:  # its next step has the options of `fairlead install`
+            next_step = "Fix the problems, and run the command again."
+            if options := checks.format_skip_options(error):
+                next_step += f" To accept a risk, run `{on_host} {options}`, where HOST is the controller's server."
+            next_step += f" To avoid the build: {advice}"
+            raise Refused(error.message, next_step, error.problems, error.reason) from error
         yield

@@ -54,11 +54,12 @@ _RENAME = "Run `hostnamectl set-hostname NAME` on the server."
 
 
 class Failure(NamedTuple):
-    """A failed check of a server. The message includes the fix."""
+    """A failed check of a server. The message includes the fix, unless that is the command's --bundle option."""
 
     server: Server
     check: str
     message: str
+    is_build_failure: bool = False
 
     @property
     def problem(self) -> Problem:
@@ -70,12 +71,21 @@ def require_no_failures(failures: Iterable[Failure], skipped: Collection[str] = 
     """Raise `Refused` with all failures that are not skipped."""
     if failed := [item for item in failures if item.check not in SKIPPABLE.intersection(skipped)]:
         options = " ".join(f"--skip-check {name}" for name in sorted(SKIPPABLE & {item.check for item in failed}))
+        advice = "Fix the problems, and run the command again."
+        if any(item.is_build_failure for item in failed):
+            advice += " To avoid the build, create a bundle on another machine, and use --bundle."
         raise Refused(
             "The servers failed these checks. Nothing was changed.",
-            f"Fix the problems, and run the command again.{options and f' To accept a risk, add `{options}`.'}",
+            f"{advice}{options and f' To accept a risk, add `{options}`.'}",
             [item.problem for item in failed],
             Reason.CHECKS_FAILED,
         )
+
+
+def format_skip_options(error: Refused) -> str:
+    """Return the options that skip the checks in an error of `require_no_failures`."""
+    failed = (name for name in sorted(SKIPPABLE) if any(item.where.endswith(f"({name})") for item in error.problems))
+    return " ".join(f"--skip-check {name}" for name in failed)
 
 
 def check_system(server: Server, platforms: Collection[str]) -> Iterator[Failure]:
@@ -158,13 +168,13 @@ def check_container(server: Server) -> Iterator[Failure]:
 
 def check_build(server: Server, disk_kib: int = BUILD_DISK_KIB) -> Iterator[Failure]:
     """Check that a server can build the images."""
-    facts, fail, fix = server.facts, partial(Failure, server), "Create a bundle on another machine, and use --bundle."
+    facts, fail = server.facts, partial(Failure, server, is_build_failure=True)
     if "apt-get" not in facts.programs:
-        yield fail("build", f"Building the images requires Debian or Ubuntu. {fix}")
+        yield fail("build", "Building the images requires Debian or Ubuntu.")
     if facts.memory_kib < BUILD_MEMORY_KIB:
-        yield fail("memory", f"Building the images requires {BUILD_MEMORY_KIB // MIB} MiB of memory. {fix}")
+        yield fail("memory", f"Building the images requires {BUILD_MEMORY_KIB // MIB} MiB of memory.")
     if facts.free_kib < disk_kib and not facts.has_build:
-        yield fail("disk-space", f"Building the images requires {disk_kib // GIB} GiB free in /var/lib. {fix}")
+        yield fail("disk-space", f"Building the images requires {disk_kib // GIB} GiB free in /var/lib.")
 
 
 def check_fleet(servers: Sequence[Server], fleet_id: str) -> Iterator[Failure]:

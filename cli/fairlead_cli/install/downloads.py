@@ -59,11 +59,9 @@ def require_downloads(images: ImageSupply, access: FleetAccess, alternatives: Se
         lines.append(f"  {_put_first(access.retry_command, server, other)}")
     else:
         settings = ", ".join(dict.fromkeys(probe.setting for probe, _ in blocked if probe.setting))
-        mirror = f"set a mirror with {settings}, " if settings else ""
-        lines.append(
-            f"Check the server's firewall and proxy, {mirror}or use --bundle with a bundle from another machine."
-        )
-    require_no_failures([Failure(server, DOWNLOAD_CHECK, "\n    ".join(lines))])
+        mirror = f", or set a mirror with {settings}" if settings else ""
+        lines.append(f"Check the server's firewall and proxy{mirror}.")
+    require_no_failures([Failure(server, DOWNLOAD_CHECK, "\n    ".join(lines), is_build_failure=True)])
 
 
 def _find_blocked(images: ImageSupply) -> list[tuple[Probe, str]] | None:

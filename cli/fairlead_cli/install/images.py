@@ -22,14 +22,23 @@ from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
 from fairlead_cli.builder.python_files import list_package_files
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.variant import BuildVariant, ImageSource
+from fairlead_cli.bundle.build_comparison import is_outdated
 from fairlead_cli.bundle.docker_archive import stream_images
+from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.download import find_released_bundle
-from fairlead_cli.bundle.kubernetes_release import STANDARD_IMAGES, list_caveats, list_kubernetes_release_recipes
+from fairlead_cli.bundle.kubernetes_release import (
+    FAIRLEAD_IMAGES,
+    STANDARD_IMAGES,
+    list_caveats,
+    list_kubernetes_release_recipes,
+)
 from fairlead_cli.bundle.open_verified import open_verified_bundle
 from fairlead_cli.bundle.reader import Bundle
 from fairlead_cli.bundle.selection import filter_images
 from fairlead_cli.bundle.upload import import_images
 from fairlead_cli.images.progress import BuildProgress, StepReporter
+from fairlead_cli.images.running import list_running_images
+from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.bundle_source import BundleSource
 from fairlead_cli.install.checks import BUILD_DISK_KIB, GIB
@@ -197,11 +206,18 @@ class ImageSupply:
             host.change(report, "load_controller_image", write_input=write_image)
 
     def import_into_fleet(self, access: FleetAccess, report: ReportStatus) -> str:
-        """Upload the images to the fleet's registry, which verifies every blob."""
+        """Upload the images to the fleet's registry, which verifies every blob.
+
+        A bundle can be older than the fleet's last update, so its images never downgrade Debian packages.
+        """
         if self.bundle:
             bundle = self.bundle.open(create_reporter(report))
             entries = [entry for entry in bundle.document.images if entry.name in self.names]
+            outdated = _list_outdated(entries, access)
+            entries = [entry for entry in entries if entry not in outdated]
             access.run(lambda client: import_images(client, bundle, entries, create_reporter(report)))
+            if outdated:
+                return f"imported, and kept the newer builds of {', '.join(sorted({item.name for item in outdated}))}"
         else:
             endpoint = f"127.0.0.1:{access.fleet_port}"
             context = replace(access.get_context(), endpoint=endpoint, endpoints=())
@@ -244,6 +260,24 @@ def choose_images(
     released = None if source else find_released_bundle(chosen, server.facts.platform)
     bundle = BundleSource(released, is_released=True) if released else None
     return ImageSupply(server, bundle, chosen, source, is_default_release=not release)
+
+
+def _list_outdated(entries: Sequence[ImageEntry], access: FleetAccess) -> list[ImageEntry]:
+    """Return the images that would replace a stored tag, although the fleet runs it with newer Debian packages."""
+    stored = {(image.reference, image.platform): image.image_id for image in access.run(list_fleet_images).images}
+    replacing = [
+        entry
+        for entry in entries
+        if entry.name not in FAIRLEAD_IMAGES
+        and stored.get((normalize_reference(entry.references[0]), entry.platform), entry.id) != entry.id
+    ]
+    if not replacing:
+        return []
+    try:
+        running = access.run(lambda client: list_running_images(client, "", show_debian_packages=True))
+    except Invalid:  # a layer is unreadable, and the fix is an import
+        return []
+    return [entry for entry in replacing if is_outdated(entry, running)]
 
 
 def create_reporter(report: ReportStatus) -> StepReporter:

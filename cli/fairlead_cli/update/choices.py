@@ -8,11 +8,13 @@ from dataclasses import dataclass
 
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.versions import (
+    IMAGE_TEMPLATES,
     KUBERNETES,
     Versions,
     find_newest_patch,
     get_pinned_versions,
     get_series,
+    list_image_programs,
     raise_versions,
 )
 from fairlead_wire.protocol.facts import parse_version
@@ -64,16 +66,22 @@ def validate_selection(only: Collection[str], current: Versions) -> None:
 
 
 def find_minimum_versions(current: Versions, kubernetes: str) -> dict[str, str]:
-    """Return the versions of an update that selects no program. Those that must change their series get the pinned one.
+    """Return the versions of an update that selects no program.
 
-    A minor upgrade is an ordinary revision, which has at least the pinned versions.
+    A patch update keeps them all. A minor upgrade is an ordinary revision, which has at least the pinned versions.
     """
     pinned = {name: item for name, item in get_pinned_versions(f"v{kubernetes}").items() if name in current}
-    is_patch = get_series(kubernetes) == get_series(current[KUBERNETES])
-    kept = {
-        name: current[name] for name in pinned if is_patch and get_series(current[name]) == get_series(pinned[name])
-    }
-    return raise_versions(pinned, current) | kept | {KUBERNETES: kubernetes}
+    if get_series(kubernetes) == get_series(current[KUBERNETES]):
+        return {name: current[name] for name in pinned} | {KUBERNETES: kubernetes}
+    return raise_versions(pinned, current) | {KUBERNETES: kubernetes}
+
+
+def list_unpatchable(versions: Versions) -> set[str]:
+    """Return the programs in the images that this release cannot build, because it pins another series for them."""
+    pinned = get_pinned_versions(f"v{versions[KUBERNETES]}")
+    moved = {name for name in versions.keys() & pinned if get_series(versions[name]) != get_series(pinned[name])}
+    images = (programs for programs in map(list_image_programs, IMAGE_TEMPLATES) if not moved.isdisjoint(programs))
+    return {name for programs in images for name in programs}
 
 
 def choose_versions(minimum: Versions, offered: Mapping[str, Iterable[str]], only: Collection[str]) -> dict[str, str]:

@@ -18,7 +18,11 @@ def format_survey(survey: Survey) -> str:
     for image, packages in sorted(survey.rebuilds.items()):
         more = f" and {len(packages) - _MAX_PACKAGES} more" if len(packages) > _MAX_PACKAGES else ""
         reason = f"Debian's security updates for {', '.join(packages[:_MAX_PACKAGES])}{more}"
-        lines.append(f"  {image:<{width}}  rebuild with {reason if packages else 'the current Debian packages'}")
+        if survey.has_bundle:
+            action = f"use the bundle's build, with {reason}" if packages else "use the bundle's build"
+        else:
+            action = f"rebuild with {reason if packages else 'the current Debian packages'}"
+        lines.append(f"  {image:<{width}}  {action}")
     if not survey.has_updates:
         lines.append(f"No updates were found for cluster {survey.cluster}.")
     by_reason: dict[str, list[str]] = {}

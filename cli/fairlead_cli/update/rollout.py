@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,19 +12,22 @@ from fairlead_cli.bringup.fleet import find_unfinished_operation
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
 from fairlead_cli.framework.bundle_check import ClusterPlan, remove_bundle_findings
 from fairlead_cli.framework.operation import Operation, OperationRun, handle_interrupt
-from fairlead_cli.framework.prompts import require_consent
+from fairlead_cli.framework.prompts import ask, require_consent
+from fairlead_cli.images.running import list_running_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.added_images import ImageOrder, order_added_images, plan_order, run_order
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.findings import has_errors
 from fairlead_cli.render.plans import format_plan_changes
 from fairlead_cli.render.rollouts.revisions import list_data_losses
+from fairlead_cli.update.choices import list_unpatchable
 from fairlead_cli.update.spec_file import write_kubernetes_version
 from fairlead_cli.update.survey import Survey, UpdateOptions
 from fairlead_wire.display.log_excerpts import indent_excerpt
-from fairlead_wire.errors import FairleadError, Problem, Refused
+from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused
+from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.references import normalize_reference
-from fairlead_wire.images.versions import KUBERNETES
+from fairlead_wire.images.versions import KUBERNETES, format_version_options, parse_image
 from fairlead_wire.reasons import Reason
 
 
@@ -54,9 +57,11 @@ class UpdateRollout:
                 f"Run `{order.format_bundle_command()}`, then `{then}`. To build on the server, add `--from upstream`.",
                 reason=Reason.IMAGE_NOT_FOUND,
             )
-        with plan_order(order, self.options.route, self.access, then) as steps:
+        preview = format_plan_changes(plan) if plan.moves else []
+        on_host = f"{self.access.retry_command} --host HOST"
+        with plan_order(order, self.options.route, self.access, then, on_host) as steps:
             images = ["", steps.format_changes()] if steps.changes else []
-            print_err("\n".join((*images, *(format_plan_changes(plan) if plan.moves else ()), "")))
+            print_err("\n".join((*images, *preview, *self._announce_rebuilds(order), "")))
             if dry_run:
                 return None
             if not yes:
@@ -65,14 +70,34 @@ class UpdateRollout:
         final = self._fetch_plan(order.references)
         if final.unchanged:
             return None
-        if not _list_risks(final) <= _list_risks(plan):  # The controller can plan a new build only once it has it.
-            print_err("\n".join(("The new builds change the plan:", *format_plan_changes(final), "")))
-            if not yes:
-                require_consent("Continue?")
+        if (changes := format_plan_changes(final)) != preview:
+            print_err("\n".join(("Final plan:", *changes, "")))
+        has_new_risks = not _list_risks(final) <= _list_risks(plan)
+        if has_new_risks and not yes and not ask("The final plan has more outages or data losses. Continue?"):
+            raise Invalid(
+                f"The change was not confirmed. Cluster {self.survey.cluster} was not changed, but the fleet's "
+                f"registry keeps the new builds of {order.describe()}.",
+                "New clusters use these builds, and the next `apply` of a cluster rolls out those that have the tag of "
+                f"a running image. To roll them out now, run `{self.access.retry_command}`.",
+            )
         return self._apply(final, order)
 
+    def _announce_rebuilds(self, order: ImageOrder) -> list[str]:
+        """Return lines about the builds under an unchanged tag, which the controller can plan only once it has them."""
+        names = sorted(
+            name for name, reference in order.references.items() if reference in self.cluster.images.values()
+        )
+        if not names:
+            return []
+        return [
+            "",
+            f"The update replaces the components that run these images: {', '.join(names)}.",
+            "Their plan is shown after the import. Without --yes, an outage requires another confirmation.",
+        ]
+
     def _build_request(self, rebuilt: Iterable[str]) -> clusters_pb2.VersionUpdate:
-        versions = dict(self.survey.versions)
+        unpatchable = list_unpatchable(self.survey.versions)  # the controller refuses their versions, and keeps them
+        versions = {name: version for name, version in self.survey.versions.items() if name not in unpatchable}
         kubernetes = f"v{versions.pop(KUBERNETES)}"
         return clusters_pb2.VersionUpdate(
             cluster=self.cluster.name, kubernetes=kubernetes, versions=versions, rebuilt_images=rebuilt
@@ -112,8 +137,8 @@ class UpdateRollout:
         """Return the images with a new tag, and those that get a new build."""
         order = order_added_images(self.access, plan)
         names = set(self.survey.rebuilds)
-        if bundle := self.options.bundle:
-            planned = {normalize_reference(reference): name for name, reference in plan.images.items()}
+        if bundle := self.options.bundle:  # The fleet may have another build of a new tag.
+            planned = {normalize_reference(reference): name for name, reference in self._list_new_tags(plan).items()}
             offered = (entry for entry in bundle.images if entry.platform in order.platforms)
             contained = {planned.get(normalize_reference(entry.references[0]), "") for entry in offered}
             names |= set() if self.options.only or self.options.kubernetes else contained
@@ -121,15 +146,18 @@ class UpdateRollout:
         is_rebuild = bool(rebuilt or self.survey.rebuilds)  # A released bundle has no later Debian packages.
         return replace(order, references={**order.references, **rebuilt}, is_rebuild=is_rebuild)
 
+    def _list_new_tags(self, plan: ClusterPlan) -> dict[str, str]:
+        return {name: item for name, item in plan.images.items() if item not in self.cluster.images.values()}
+
     def _apply(self, plan: ClusterPlan, order: ImageOrder) -> Operation:
         skipped = self.access.target.skipped_checks
         request = clusters_pb2.ApplyClusterRequest(
             update=self._build_request(order.references), pin=plan.pin, skip_checks=skipped
         )
         name = self.survey.cluster
-        with handle_interrupt(
-            self.run.format_watch_command(name), f"{self.run.program} rollout undo {name} --to {plan.base_revision}"
-        ):
+        undo = f"{self.run.program} rollout undo {name} --to {plan.base_revision}"
+        note = "If the update fails from now on, it is not undone automatically."
+        with handle_interrupt(self.run.format_watch_command(name), undo, note):
             response = self.run.call(lambda client: client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
             self._write_version(self.cluster.kubernetes_version, plan.kubernetes_version)
             # A minor upgrade has its own phases for a failure, and can be past its point of no return.
@@ -149,7 +177,7 @@ class UpdateRollout:
         try:
             response = self.run.call(lambda client: client.rollbacks.UndoRollout, request, PLAN_TIMEOUT_SECONDS)
             self._write_version(plan.kubernetes_version, self.cluster.kubernetes_version)
-            self._delete_tags(order, failed)
+            self._delete_tags(plan, order, failed)
             self.run.follow(response.operation)
         except FairleadError as error:
             raise FairleadError(
@@ -163,18 +191,33 @@ class UpdateRollout:
             reason=Reason.UPDATE_UNDONE,
         )
 
-    def _delete_tags(self, order: ImageOrder, failed: Operation) -> None:
+    def _delete_tags(self, plan: ClusterPlan, order: ImageOrder, failed: Operation) -> None:
         """Keep the next apply and new clusters from using the failed images. The builds of revisions stay.
 
         Other clusters may need a tag that the fleet had before, so it is deleted only if its own component has failed.
         """
         broken = {step.component for step in failed.steps if step.state == "failed"}
-        for name, reference in order.references.items():
+        for name, reference in {**self._list_unused_patches(plan, broken), **order.references}.items():
             if reference in self.cluster.images.values() and name not in broken:
                 continue
             request = images_pb2.DeleteFleetImageRequest(reference=normalize_reference(reference))
             with suppress(FairleadError):  # `fairlead status` reports the builds that remain
                 self.run.call(lambda client: client.images.DeleteFleetImage, request)
+
+    def _list_unused_patches(self, plan: ClusterPlan, names: Collection[str]) -> dict[str, str]:
+        """Return the unpinned patches of these images that no cluster runs, such as those of an interrupted run."""
+        try:
+            running = self.access.run(lambda client: list_running_images(client, ""))
+        except FairleadError:
+            return {}
+        used = {strip_build_tag(image.reference) for image in running}
+        return {
+            name: reference
+            for name, reference in self._list_new_tags(plan).items()
+            if name in names
+            and normalize_reference(reference) not in used
+            and format_version_options(parse_image(reference)[1], plan.kubernetes_version)
+        }
 
     def _write_version(self, old: str, new: str) -> None:
         """Set the Kubernetes version in the user's spec, so that the next apply does not change it back."""

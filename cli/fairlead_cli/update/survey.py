@@ -11,9 +11,11 @@ from importlib.metadata import version
 from fairlead.api.v1 import clusters_pb2, fleet_pb2
 from fairlead_cli import shipped_files
 from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.bundle.build_comparison import find_rebuilds
 from fairlead_cli.bundle.document import BundleDocument
 from fairlead_cli.bundle.kubernetes_release import FAIRLEAD_IMAGES
 from fairlead_cli.client import Client
+from fairlead_cli.images.running import list_running_images
 from fairlead_cli.lookup import list_nodes
 from fairlead_cli.supply_route import SupplyRoute
 from fairlead_cli.update import choices
@@ -21,7 +23,14 @@ from fairlead_cli.update.debian import DebianUpdates, find_debian_updates
 from fairlead_cli.update.published import find_published_patches
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.images.patch_listing import PatchListing, list_patches
-from fairlead_wire.images.versions import KUBERNETES, Versions, get_pinned_versions, get_series, read_image_versions
+from fairlead_wire.images.versions import (
+    KUBERNETES,
+    Versions,
+    get_pinned_versions,
+    get_series,
+    list_image_programs,
+    read_image_versions,
+)
 from fairlead_wire.protocol.facts import parse_version
 
 
@@ -53,6 +62,7 @@ class Survey:
     - `versions`: the versions after the update, with that of Kubernetes.
     - `rebuilds`: the images to build again under the same tag, each with its outdated Debian packages.
     - `failures`: why a program, or Debian, could not be checked.
+    - `has_bundle`: whether a bundle has the `rebuilds`.
     """
 
     cluster: str
@@ -61,6 +71,7 @@ class Survey:
     rebuilds: Mapping[str, Sequence[str]] = field(default_factory=dict)
     failures: Mapping[str, str] = field(default_factory=dict)
     advice: Sequence[Advice] = ()
+    has_bundle: bool = False
 
     @property
     def has_updates(self) -> bool:
@@ -75,16 +86,22 @@ async def survey_cluster(cluster: clusters_pb2.Cluster, options: UpdateOptions, 
     tested = [release.removeprefix("v") for release in recipes.releases]
     current = {**cluster.versions, KUBERNETES: cluster.kubernetes_version.removeprefix("v")}
     choices.validate_selection(options.only, current)
-    kubernetes, only, is_exact = current[KUBERNETES], options.only, False
+    kubernetes, is_exact = current[KUBERNETES], False
     if options.kubernetes:
-        kubernetes, is_exact = choices.parse_kubernetes_option(options.kubernetes, kubernetes, tested)
-        only = [KUBERNETES]
+        releases = _prefer_bundled_release(tested, options.bundle)
+        kubernetes, is_exact = choices.parse_kubernetes_option(options.kubernetes, kubernetes, releases)
     minimum = choices.find_minimum_versions(current, kubernetes)
-    wanted = {} if is_exact else {key: value for key, value in minimum.items() if key in only or not only}
-    includes_debian = options.bundle is None and (choices.DEBIAN in only or not only)
+    only = options.only
+    if options.kubernetes:
+        # A minor upgrade also raises other programs, and a bundle has only one version of each.
+        is_minor_upgrade = get_series(kubernetes) != get_series(current[KUBERNETES])
+        only = [*minimum] if options.bundle and is_minor_upgrade else [KUBERNETES]
+    unpatchable = choices.list_unpatchable(minimum)
+    fixed = {*unpatchable, KUBERNETES} if is_exact else unpatchable
+    wanted = {key: value for key, value in minimum.items() if (key in only or not only) and key not in fixed}
     listing, debian, advice = await asyncio.gather(
         asyncio.to_thread(_list_offered, wanted, kubernetes, options),
-        find_debian_updates(client, name) if includes_debian else asyncio.sleep(0, DebianUpdates({}, "")),
+        _find_new_builds(client, cluster, options.bundle, only),
         _list_advice(client, name, options),
     )
     versions = choices.choose_versions(minimum, listing.newer, only)
@@ -93,6 +110,13 @@ async def survey_cluster(cluster: clusters_pb2.Cluster, options: UpdateOptions, 
         built = (image for image in cluster.images if recipes.recipes[image].kind == "dockerfile")
         is_source = options.route.source == "source"
         rebuilds = {image: () for image in built if is_source or not recipes.recipes[image].upstream} | rebuilds
+    if unpatchable:
+        rebuilds = {
+            image: item for image, item in rebuilds.items() if unpatchable.isdisjoint(list_image_programs(image))
+        }
+        programs = ", ".join(sorted(unpatchable))
+        reason = f"Patches of {programs} require the minor versions of this Fairlead release, which an apply installs."
+        advice.append(Advice("apply", reason, f"{options.program} apply -f FILE"))
     if not debian.packages.keys().isdisjoint(FAIRLEAD_IMAGES) and not any(item.code == "fairlead" for item in advice):
         reason = "Debian has security updates for Fairlead's controller and agent images."
         advice.append(Advice("fairlead", reason, _format_upgrade_command(options.route, "upstream")))
@@ -101,7 +125,30 @@ async def survey_cluster(cluster: clusters_pb2.Cluster, options: UpdateOptions, 
         command = f"{options.program} update {name} --kubernetes {minor}"
         advice.append(Advice("kubernetes", f"Kubernetes {minor} is available.", command))
     failures = {**listing.failures, **({choices.DEBIAN: debian.failure} if debian.failure else {})}
-    return Survey(name, versions, choices.list_changes(current, versions, tested), rebuilds, failures, advice)
+    changes = choices.list_changes(current, versions, tested)
+    return Survey(name, versions, changes, rebuilds, failures, advice, options.bundle is not None)
+
+
+def _prefer_bundled_release(tested: Sequence[str], bundle: BundleDocument | None) -> Sequence[str]:
+    """Return the Kubernetes versions, with that of the bundle as the only patch of its minor version."""
+    if bundle is None or not bundle.find_image("kubelet"):
+        return tested
+    release = bundle.release.removeprefix("v")
+    return [release if get_series(item) == get_series(release) else item for item in tested]
+
+
+async def _find_new_builds(
+    client: Client, cluster: clusters_pb2.Cluster, bundle: BundleDocument | None, only: Sequence[str]
+) -> DebianUpdates:
+    """Return the images that get another build under the same tag, from Debian's security archive or the bundle."""
+    if only and choices.DEBIAN not in only:
+        return DebianUpdates()
+    name = get_short_name(cluster.name)
+    if bundle is None:
+        return await find_debian_updates(client, name)
+    running = await list_running_images(client, name, show_debian_packages=True)
+    rebuilds = find_rebuilds(bundle.images, [image for image in running if image.name in cluster.images])
+    return DebianUpdates({image: packages for image, packages in rebuilds.items() if packages or not only})
 
 
 def _list_offered(versions: Versions, kubernetes: str, options: UpdateOptions) -> PatchListing:

@@ -12,11 +12,13 @@ import pytest
 from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.bundle_source import open_bundle_option
 from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply, choose_images
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.recovery_files import get_recovery_directory
 from fairlead_testing.controller.fake_agent import report_all_healthy
+from fairlead_testing.images import small_bundle
 from fairlead_testing.images.bundle_site import write_release_bundle
 from fairlead_testing.install_servers import CONTROLLER, build_server
 from fairlead_wire.protocol.assignment import Subject
@@ -157,6 +159,30 @@ def test_upgrade_replaces_the_controller_only_if_its_images_fit(
     monkeypatch.setattr("fairlead_cli.install.upgrade.upgrade_controller", replace_controller)
     assert fairlead("install", "web-1", "--upgrade", "--bundle", "b", "-y", *options).code == 1
     assert replace_controller.called == is_replaced
+
+
+def test_upgrade_and_restore_keep_builds_with_newer_debian_packages(beside, fairlead, server, monkeypatch):
+    def import_bundle(name, libssl):
+        """Import a bundle as an upgrade or restore does, and return the names of the images that it has changed."""
+        status = f"Package: libssl3\nVersion: {libssl}\n".encode()
+        monkeypatch.setattr(small_bundle, "BASE", {"/var/lib/dpkg/status": status})
+        bundle = open_bundle_option(str(write_release_bundle(Path(name))), "", small_bundle.build_silent_step())
+        supply = choose_images(server, bundle, "")
+        before = dict(beside.server.images.all())
+        supply.import_into_fleet(FleetAccess("", context=contexts.find("test")), lambda _: None)
+        after = beside.server.images.all()
+        return {name for name, tag in supply.list_references().items() if after[tag] != before.get(tag)}
+
+    add_node(beside)
+    import_bundle("patched", "3.5-1+deb13u1")
+    succeed(fairlead, *APPLY)
+    checked = {"kubelet", "containerd", "api-proxy", "restic", "agent", "controller"}
+    assert import_bundle("older", "3.5-1") & checked == {"agent", "controller"}
+    assert fairlead("plan", "-f", "cluster.yaml").code == 0
+
+    succeed(fairlead, "images", "rm", "fairlead/api-proxy:3.0")
+    assert import_bundle("older-again", "3.5-1") & checked == {"agent", "controller", "api-proxy"}
+    assert import_bundle("same", "3.5-1+deb13u1") >= checked
 
 
 def test_resumed_install_keeps_the_version_that_was_imported(beside, fairlead):

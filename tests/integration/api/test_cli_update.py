@@ -2,19 +2,21 @@
 
 import json
 import re
+import shlex
 from contextlib import nullcontext
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from fairlead.api.v1 import clusters_pb2
+from fairlead.api.v1 import clusters_pb2, images_pb2
 from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.bundle.upload import import_images
+from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.supply_route import SupplyRoute, read_route, store_route
@@ -23,9 +25,9 @@ from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images import small_bundle
 from fairlead_testing.images.bundle_site import write_release_bundle
 from fairlead_testing.install_servers import CONTROLLER, build_server
-from fairlead_wire.errors import Denied
+from fairlead_wire.errors import Denied, Unreachable
 from fairlead_wire.images.patch_listing import get_module
-from fairlead_wire.images.versions import get_pinned_versions, get_series
+from fairlead_wire.images.versions import PROGRAMS, get_pinned_versions, get_series
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.security.identity import Role
@@ -55,6 +57,7 @@ class Fleet:
         self.proxy = directory / "proxy"
         self.builds = []
         self.broken = None
+        self.facts = {}
         self.debian = {}
         self.numbers = count()
 
@@ -94,6 +97,14 @@ class Fleet:
     def images(self):
         return {component["component"]: component["image"] for component in self.cluster["components"]}
 
+    @property
+    def tags(self):
+        return " ".join(self.beside.server.images.all())
+
+    def follow_install_advice(self, refusal):
+        command = re.search("`fairlead (install [^`]*)`", refusal.err)[1].replace("HOST", "admin@web-1")
+        self.succeed(*shlex.split(command), "-y")
+
     def list_replaced(self, before):
         return {name for name, image in self.images.items() if image != before[name]}
 
@@ -109,22 +120,25 @@ def fleet(beside, fairlead, tmp_path, monkeypatch):
     def connect(access, *_):
         access.context = contexts.find("test")
 
+    def inspect_servers(*_):
+        return [build_server(host=host, **fleet.facts)]
+
     fleet = Fleet(fairlead, beside, tmp_path)
     beside.do(enable_registry())
     host = Mock(target="admin@web-1", local_address="", read=lambda *_: "", change=fleet.change)
     host.name = "web-1"
     fleet_id = contexts.find("test").fleet_id
     facts = CONTROLLER | {"controller_fleet": CONTROLLER["controller_fleet"].replace("ours", fleet_id)}
-    server = build_server(host=host, node_id="id-web-1", node_fleet=fleet_id, agent_state="running", **facts)
+    fleet.facts = facts | {"node_id": "id-web-1", "node_fleet": fleet_id, "agent_state": "running"}
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("GOPROXY", fleet.proxy.as_uri())
     monkeypatch.setattr(FleetAccess, "connect", connect)
     monkeypatch.setattr(ImageSupply, "import_into_fleet", lambda *arguments: fleet.import_build(*arguments))
     monkeypatch.setattr("fairlead_cli.update.survey.find_debian_updates", find_debian_updates)
     monkeypatch.setattr("fairlead_cli.update.survey.find_published_patches", lambda listing, _: listing)
-    monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext([server]))
+    monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext(inspect_servers()))
     monkeypatch.setattr("fairlead_cli.install.added_images.connect_hosts", lambda *_: nullcontext([host]))
-    monkeypatch.setattr("fairlead_cli.install.added_images.inspect_servers", lambda _: [server])
+    monkeypatch.setattr("fairlead_cli.install.added_images.inspect_servers", inspect_servers)
     for program, version in (PINNED | {"kubernetes": "1.37.2"}).items():
         fleet.publish(program, version)
     beside.agent("web-1", report=fleet.report, images=set())
@@ -254,3 +268,84 @@ def test_a_dry_run_does_not_change_how_images_are_obtained(fleet):
     assert read_route(contexts.find("test")).bundle == "https://files.example.test/b.tar#sha256=ab"
     fleet.succeed("update", "--from", "source", "-y")
     assert read_route(contexts.find("test")).bundle == ""
+
+
+def test_apply_advises_only_working_commands_if_the_server_cannot_build(fleet):
+    Path("cluster.yaml").write_text(WITH_ADDRESS)
+    fleet.facts["memory_kib"] = 1
+    refusal = fleet.run(*APPLY)
+    refusal.expect_error("bundle create", "--only=keepalived", "bundle import", "--images-only", "--skip-check memory")
+    assert not re.search("--bundle|--skip-check", re.sub("`fairlead [^`]*`", "", refusal.err))
+    fleet.follow_install_advice(refusal)
+    fleet.succeed(*APPLY, "--no-wait")
+
+
+def test_the_advice_of_apply_replaces_a_lost_server(fleet, monkeypatch):
+    store_route(contexts.find("test"), SupplyRoute("admin@lost"))
+    monkeypatch.setattr("fairlead_cli.install.added_images.connect_hosts", Mock(side_effect=Unreachable("No route.")))
+    Path("new spec.yaml").write_text(WITH_ADDRESS)
+    fleet.follow_install_advice(fleet.run("apply", "-f", "new spec.yaml"))
+    assert read_route(contexts.find("test")).host == "admin@web-1"
+    fleet.succeed("apply", "-f", "new spec.yaml", "--no-wait")
+
+
+def test_check_reports_the_rebuilt_images_of_a_bundle(fleet, monkeypatch):
+    def write_bundle(name, libssl):
+        status = f"Package: libssl3\nVersion: {libssl}\n".encode()
+        monkeypatch.setattr(small_bundle, "BASE", {"/var/lib/dpkg/status": status})
+        return str(write_release_bundle(Path(name), names=["api-proxy"]))
+
+    first, second = write_bundle("first", "3.5-1"), write_bundle("second", "3.5-2")
+    assert fleet.succeed("update", "--check", "--bundle", first, code=2)["rebuilds"] == {"api-proxy": []}
+    fleet.succeed("update", "--bundle", first, "-y")
+    before = fleet.images
+    fleet.succeed("update", "--check", "--bundle", second, "--only", "runc")
+    result = fleet.succeed("update", "--bundle", second, "--only", "debian", "-y")
+    assert (result["rebuilds"], fleet.list_replaced(before)) == ({"api-proxy": ["libssl3"]}, {"api-proxy"})
+    for bundle in (first, second):
+        assert fleet.succeed("update", "--check", "--bundle", bundle)["rebuilds"] == {}
+
+
+def test_a_rebuild_announces_its_replacements_and_shows_the_final_plan(fleet, monkeypatch):
+    fleet.debian = {"containerd": ("libssl3",)}
+    assert re.search("replace.*containerd", fleet.run("update", "--dry-run").err)
+    monkeypatch.setattr("fairlead_cli.update.rollout._list_risks", lambda _: set())
+    monkeypatch.setattr("fairlead_cli.update.rollout.UpdateRollout._apply", lambda *_: None)
+    assert re.search(r"fairlead/containerd:\S+-build", fleet.run("update", "-y").err)
+
+
+def test_a_declined_outage_names_the_builds_that_remain(fleet, monkeypatch):
+    monkeypatch.setattr("typer.confirm", Mock(side_effect=[True, False]))
+    fleet.debian = {"api-proxy": ("libssl3",)}
+    monkeypatch.setattr("fairlead_cli.update.rollout._list_risks", lambda plan: {move.node for move in plan.moves})
+    fleet.run("update").expect_error("fairlead/api-proxy", "apply")
+    assert int(fleet.cluster["revision"]) == 1
+
+
+def test_an_interrupted_rollout_says_that_it_is_not_undone(fleet, monkeypatch):
+    monkeypatch.setattr(OperationRun, "follow", Mock(side_effect=KeyboardInterrupt))
+    fleet.publish("runc", RUNC)
+    result = fleet.run("update", "-y")
+    assert (result.code, "automatically" in result.err, "rollout undo main --to 1" in result.err) == (130, True, True)
+
+
+@pytest.mark.parametrize("is_in_use", [False, True])
+def test_a_failed_patch_from_an_earlier_run_is_deleted_unless_a_cluster_runs_it(fleet, monkeypatch, is_in_use):
+    bundle = write_release_bundle(Path("earlier"), names=["coredns"], versions={"coredns": COREDNS})
+    fleet.succeed("bundle", "import", str(bundle))
+    if is_in_use:
+        [tag] = (tag for tag in fleet.tags.split() if COREDNS in tag)
+        running = [images_pb2.RunningImage(reference=f"{tag}-build.0123456789ab")]
+        monkeypatch.setattr("fairlead_cli.update.rollout.list_running_images", AsyncMock(return_value=running))
+    fleet.publish("coredns", COREDNS)
+    fleet.broken = COREDNS
+    fleet.run("update", "-y").expect_error("--only")
+    assert (fleet.builds, COREDNS in fleet.tags) == ([], is_in_use)
+
+
+def test_an_update_leaves_a_later_minor_version_to_apply(fleet, monkeypatch):
+    monkeypatch.setitem(PROGRAMS, "coredns", replace(PROGRAMS["coredns"], version="1.99.0"))
+    fleet.publish("coredns", COREDNS, "1.99.0")
+    assert "apply" in {item["code"] for item in fleet.succeed("update", "--check")["advice"]}
+    fleet.publish("runc", RUNC)
+    assert [change["program"] for change in fleet.succeed("update", "-y")["changes"]] == ["runc"]
