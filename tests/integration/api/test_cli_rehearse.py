@@ -94,8 +94,8 @@ def test_missing_images_are_obtained_once(
     use_bundle(beside, tmp_path / "bundle.tar", "v1.37.2")
     run_order = added_images.run_order
 
-    def import_images(plan: added_images.Plan, access: added_images.FleetAccess) -> None:
-        run_order(plan, access)
+    def import_images(*arguments) -> None:
+        run_order(*arguments)
         agent.missing_images = ()
 
     monkeypatch.setattr(added_images, "run_order", import_images)
