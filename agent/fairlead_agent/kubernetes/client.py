@@ -16,6 +16,7 @@ from fairlead_wire.kubernetes.object_fields import get_field
 
 APPLY_TYPE = "application/apply-patch+yaml"
 MERGE_TYPE = "application/merge-patch+json"
+STRATEGIC_MERGE_TYPE = "application/strategic-merge-patch+json"
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 PAGE_SIZE = 250
 

@@ -218,3 +218,18 @@ async def test_gated_pod_is_admitted_by_the_current_namespace(monkeypatch, is_re
     monkeypatch.setattr("asyncio.sleep", AsyncMock())
     await RestoredObjects(Mock(request=request), list).perform(Mock())
     assert is_suspended_by_restore(applied.get(pod.path, {})) is is_desired
+
+
+@pytest.mark.parametrize(
+    ("owner", "image", "is_patched"), [("ingress", "new", True), ("ingress", "old", False), (MANIFESTS, "new", False)]
+)
+def test_restored_pod_of_an_updated_addon_never_runs_the_old_image(owner, image, is_patched):
+    def build_workload(**images):
+        containers = [{"name": name, "image": value} for name, value in images.items()]
+        return build("Deployment", {OWNER: owner}, spec={"template": {"spec": {"containers": containers}}})
+
+    pod = build("Pod", parent="ReplicaSet")
+    objects = [pod, build("ReplicaSet", parent="Deployment"), build_workload(proxy="old")]
+    changes = plan(objects, [build_workload(proxy=image, added="gate")])
+    patch = (pod.path, {"spec": {"containers": [{"name": "proxy", "image": "new"}]}})
+    assert [(change.path, change.body) for change in changes] == ([patch] if is_patched else [])

@@ -107,7 +107,7 @@ class RestoredObject:
 
 @dataclass(frozen=True)
 class ObjectChange:
-    """One request: "APPLY", "POST", "PATCH", "DELETE", or none. A preview lists `subject` under `effect`."""
+    """One request: "APPLY", "POST", "PATCH", "MERGE", "DELETE", or none. A preview lists `subject` under `effect`."""
 
     method: str
     path: str
@@ -132,6 +132,7 @@ class ObjectPlanner:
             yield from self._suspend_unfinished_jobs()
             yield from self._list_unfinished_pods()
             yield from self._prune()
+        yield from self._update_addon_pods()
         yield from self._suspend_new_jobs()
         yield from self._gate_pods()
         yield from self._hold_releases()
@@ -238,6 +239,22 @@ class ObjectPlanner:
             if pod.is_bare_pod and _runs_once(pod.content) and not has_ended:
                 yield ObjectChange("", "", None, Effect.UNFINISHED, pod.name)
 
+    def _update_addon_pods(self) -> Iterator[ObjectChange]:
+        """Give the add-ons' pods their current images, because a kubelet starts them before they are replaced."""
+        for spec in self.list_updates():
+            if get_object_policy(spec).owner == MANIFESTS or not spec.name.startswith(("daemonset/", "deployment/")):
+                continue
+            live = self._by_identity[_identify(spec.path)]
+            restored = _read_images(live.content)
+            containers = [
+                {"name": name, "image": image}
+                for name, image in _read_images(json.loads(spec.manifest)).items()
+                if restored.get(name, image) != image
+            ]
+            for pod in self._list_dependents(live) if containers else ():
+                if pod.resource.name == "pods":
+                    yield ObjectChange("MERGE", pod.path, {"spec": {"containers": containers}})
+
     def _suspend_new_jobs(self) -> Iterator[ObjectChange]:
         for spec in self.desired:
             manifest = json.loads(spec.manifest) if spec.name.startswith("job/") else {}
@@ -331,6 +348,11 @@ def describe_changes(changes: Sequence[ObjectChange]) -> Iterator[str]:
         if names := sorted({change.subject for change in changes if change.effect is effect}):
             rest = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
             yield f"{effect.value}: {', '.join(names[:_MAX_NAMES])}{rest}."
+
+
+def _read_images(workload: Mapping[str, Any]) -> dict[str, str]:
+    """Return the images in a workload's pod template, by container name."""
+    return {item["name"]: item["image"] for item in get_list(workload, "spec", "template", "spec", "containers")}
 
 
 def _runs_once(pod: Mapping[str, Any]) -> bool:

@@ -32,7 +32,7 @@ from fairlead_agent.components.restore.object_plan import (
 )
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.http_client import JSON_TYPE, HttpClient
-from fairlead_agent.kubernetes.client import APPLY_TYPE, MERGE_TYPE, METADATA_ONLY, KubernetesApi
+from fairlead_agent.kubernetes.client import APPLY_TYPE, MERGE_TYPE, METADATA_ONLY, STRATEGIC_MERGE_TYPE, KubernetesApi
 from fairlead_agent.kubernetes.errors import SCHEMA_MISMATCH, ApiFailure
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.protocol.actions import Action, Reconciliation
@@ -128,6 +128,7 @@ class RestoredObjects:
             "APPLY": ("PATCH", f"fieldManager={MANAGER}&force=true", APPLY_TYPE, (400, 403, 404, 422)),
             "POST": ("POST", "", JSON_TYPE, (403, 409)),
             "PATCH": ("PATCH", "", MERGE_TYPE, (404,)),
+            "MERGE": ("PATCH", "", STRATEGIC_MERGE_TYPE, (403, 404, 422)),
             "DELETE": ("DELETE", "propagationPolicy=Background", JSON_TYPE, (404,)),
         }[change.method]
         text = None if change.body is None else json.dumps(change.body)

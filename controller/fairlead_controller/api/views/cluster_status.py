@@ -43,6 +43,7 @@ from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.status.api_endpoints import list_api_endpoints
 from fairlead_controller.plan.status.backup_concerns import find_failed_verification, find_newest_verified
 from fairlead_controller.plan.status.checks import BACKUP_CHECKS, run_checks
+from fairlead_controller.plan.status.component_concerns import has_unchecked_restored_addons
 from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.spec.inherited_protections import list_inherited_settings
 from fairlead_controller.store.port import Revision
@@ -157,7 +158,7 @@ class ClusterView:
         if fleet.silent and any(claim.node_id in fleet.silent for claim in fleet.list_claims(self.state.cluster.name)):
             return clusters_pb2.CLUSTER_STATE_CHANGING
         # A rolling update can run without an operation, for example after a restore to another Kubernetes version.
-        if compute_cluster_diff(self.state).has_replacements:
+        if compute_cluster_diff(self.state).has_replacements or has_unchecked_restored_addons(self.state):
             return clusters_pb2.CLUSTER_STATE_CHANGING
         return clusters_pb2.CLUSTER_STATE_READY
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.objects import iter_core_objects
 from fairlead_controller.plan.observations import ObservedStatus, get_object_status, list_failed_files
-from fairlead_controller.plan.rollout.addon_health import compute_addon_object_statuses
+from fairlead_controller.plan.operations.restore.progress import awaits_confirmation
+from fairlead_controller.plan.rollout.addon_health import AWAITING_CNI, compute_addon_object_statuses
 from fairlead_controller.plan.status.facts import HealthFacts, MemberFacts
 from fairlead_wire.protocol.assignment import ObservationReason
 from fairlead_wire.protocol.released_wording import shorten_log_excerpt
@@ -70,6 +72,14 @@ def check_addons(facts: HealthFacts) -> Iterator[Concern]:
             remedy = f"Run `kubectl -n {namespace} describe pods` for details." if namespace else REAPPLY_REMEDY
             reason = f"Add-on {name} {'has' if status.failed else 'is'} {status.summary.rstrip('.')}."
             yield Concern((), name, reason, cure=remedy, since=status.at / 1000)
+
+
+def has_unchecked_restored_addons(state: ClusterState) -> bool:
+    """Return whether a restore has just completed, and the agents have yet to check an add-on's restored objects."""
+    if not awaits_confirmation(state.cluster):
+        return False
+    statuses = compute_addon_object_statuses(state).values()
+    return any(status.state is TaskState.PENDING and status is not AWAITING_CNI for status in statuses)
 
 
 def check_liveness(facts: MemberFacts) -> Iterator[Concern]:

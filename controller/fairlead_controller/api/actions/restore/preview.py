@@ -148,8 +148,8 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
     if record is not None and keeps_spec and record.spec_revision not in (0, cluster.revision):
         yield (
             f"The snapshot was created at revision {record.spec_revision} of the cluster spec. The current spec is "
-            "kept, and its add-ons, tenants and manifests are applied again. Until then, the add-ons run the "
-            "snapshot's versions, so an ingress that was updated since then restarts twice on each node."
+            "kept, and its add-ons, tenants and manifests are applied again. An add-on that has changed since "
+            "then, such as the ingress, keeps its current version, but its pods restart twice."
         )
     if progress.is_running(cluster):
         yield "This operation supersedes the restore or recovery that is in progress."
