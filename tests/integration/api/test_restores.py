@@ -13,6 +13,7 @@ import pytest
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2, restores_pb2
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead_controller.model.backups.snapshot import Verification
+from fairlead_testing.controller.api_server import wait_on_feed
 from fairlead_testing.controller.cluster_client import RUNNING, SUCCEEDED, SUPERSEDED, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, build_spec, run_restorable_cluster
@@ -132,6 +133,28 @@ async def test_a_completed_restore_can_be_undone_until_it_is_confirmed(
     assert (undo.state, undo.restore.snapshot) == (SUCCEEDED, restore.restore.undo_snapshot)
     assert (await anna.confirm()).operation.name == undo.name
     assert await anna.get_reason(anna.undo()) == "NO_RESTORE"
+
+
+@pytest.mark.parametrize(("reported", "is_ready"), [(TaskState.HEALTHY, True), (TaskState.PENDING, False)])
+async def test_a_restored_cluster_is_ready_only_with_checked_addons(
+    lab: RestorableCluster, anna: RestoreClient, reported: TaskState, is_ready: bool
+) -> None:
+    await anna.finish(anna.restore())
+    await lab.disconnect("lab-1")
+    report = lab.agents["lab-1"].report
+    lab.agents["lab-1"].report = lambda assignment: [
+        replace(item, state=reported, message="restored") if item.name.startswith("deployment/") else item
+        for item in report(assignment)
+    ]
+    await lab.connect("lab-1")
+    observations = lab.server.dispatch.observations
+    await wait_on_feed(
+        lab.server.feed,
+        "events",
+        lambda: any(item.message == "restored" for item in observations.get_for_node("id-lab-1").values()),
+    )
+    cluster = (await anna.clusters.GetCluster(clusters_pb2.GetClusterRequest(name=LAB))).cluster
+    assert (cluster.state == clusters_pb2.CLUSTER_STATE_READY) == is_ready
 
 
 async def test_a_running_restore_refuses_other_changes_until_it_is_aborted(
