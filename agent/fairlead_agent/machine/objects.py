@@ -28,7 +28,13 @@ from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.assignment import ObjectSpec, RemovalKind
 from fairlead_wire.protocol.object_targets import EtcdMembership, HelmTarget, NodeDrain
 
-_PREREQUISITE_PREFIXES = ("namespace/", "customresourcedefinition/")
+_PREREQUISITE_PREFIXES = (
+    "namespace/",
+    "customresourcedefinition/",
+    # The tenants' role can write NetworkPolicies, which is safe only with this policy.
+    "validatingadmissionpolicy/fairlead-tenant-network-policies",
+    "validatingadmissionpolicybinding/fairlead-tenant-network-policies",
+)
 _FIRST_ATTEMPT = -inf
 
 

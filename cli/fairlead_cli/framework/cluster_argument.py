@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from fairlead_cli.framework.options import build_option, run_with_client
+from fairlead_cli.framework.options import build_option, get_global_options, run_with_client
 from fairlead_wire.errors import Invalid, Missing
 
 READ_ONLY_COMMANDS = frozenset(
@@ -56,8 +56,12 @@ def add_cluster_option(command: Any, path: str) -> None:
 
 def find_only_cluster(context: typer.Context) -> str:
     """Return the name of the only cluster that the user can see. Raises `Missing` or `Invalid`."""
+    from fairlead_cli import contexts
     from fairlead_cli.lookup import list_clusters  # gRPC is slow to import
+    from fairlead_cli.membership import find_own_tenant
 
+    if tenant := find_own_tenant(contexts.find(get_global_options(context).context)):
+        return tenant.cluster
     names = [cluster.name.removeprefix("clusters/") for cluster in run_with_client(context, list_clusters)]
     if not names:
         raise Missing("No clusters found.", "Run `fairlead apply -f cluster.yaml` to create a cluster.")

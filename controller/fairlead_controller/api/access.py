@@ -15,15 +15,21 @@ from fairlead_controller.model.security.credentials import HeldCertificate
 from fairlead_wire.errors import Denied
 from fairlead_wire.protocol.docker_calls import NEEDS_WRITE_ACCESS
 from fairlead_wire.reasons import Reason
-from fairlead_wire.security.identity import USER_ROLES, Principal, Role
+from fairlead_wire.security.identity import TENANT_ROLES, USER_ROLES, Principal, Role
 from fairlead_wire.security.sso import is_sso_name
 
 NO_ROLES: frozenset[Role] = frozenset()
 AGENTS = frozenset({Role.AGENT})
 ADMINS = frozenset({Role.ADMIN})
 OPERATORS = ADMINS | {Role.OPERATOR}
-VIEWERS = OPERATORS | {Role.VIEWER}
-ALL_ROLES = VIEWERS | AGENTS
+PLANNERS = OPERATORS | {Role.PLANNER}
+VIEWERS = PLANNERS | {Role.VIEWER}
+TENANT_ADMINS = frozenset({Role.TENANT_ADMIN})
+DEVELOPERS = TENANT_ADMINS | {Role.TENANT_DEVELOPER}
+MEMBERS = DEVELOPERS | {Role.TENANT_READ_ONLY}
+"""The tenant roles. The handler of an RPC that allows one must limit the call to the caller's tenant."""
+ALL_USERS = VIEWERS | MEMBERS
+ALL_ROLES = ALL_USERS | AGENTS
 LOG_READERS = OPERATORS
 """The roles that can read the logs of containers, and therefore excerpts of them."""
 
@@ -64,8 +70,8 @@ SENSITIVE_DOCKER_METHODS = ("ReadLogs", "InspectDocker")
 
 _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
     "fairlead.api.v1.ClusterService": {
-        "ValidateCluster": AccessRule(OPERATORS, SPEC),
-        "PlanCluster": AccessRule(OPERATORS, SPEC),
+        "ValidateCluster": AccessRule(PLANNERS, SPEC),
+        "PlanCluster": AccessRule(PLANNERS, SPEC),
         "ApplyCluster": AccessRule(ADMINS, SPEC, event="revision-accepted"),
         "GetCluster": AccessRule(VIEWERS, NAMED),
         "ListClusters": AccessRule(VIEWERS, FILTERED),
@@ -140,8 +146,8 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "UndoFleetCaRotation": AccessRule(ADMINS, event="fleet-ca-undo-started"),
         "DropFleetCa": AccessRule(ADMINS, event="fleet-ca-dropped"),
         "CreateRejoinToken": AccessRule(ADMINS, event="token-created"),
-        "GetCaBundle": AccessRule(VIEWERS, SELF),
-        "ReissueCertificate": AccessRule(VIEWERS, SELF, event="certificate-reissued"),
+        "GetCaBundle": AccessRule(ALL_USERS, SELF),
+        "ReissueCertificate": AccessRule(ALL_USERS, SELF, event="certificate-reissued"),
     },
     "fairlead.api.v1.RelayService": {"OpenRelay": AccessRule(ADMINS, NAMED, event="relay-opened")},
     "fairlead.api.v1.FleetService": {
@@ -168,30 +174,31 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "UndoRestore": AccessRule(ADMINS, NAMED, event="restore-undone"),
     },
     "fairlead.api.v1.VolumeService": {
-        "ListVolumes": AccessRule(VIEWERS, NAMED),
-        "WatchVolumeOperations": AccessRule(VIEWERS, NAMED),
-        "BackUpVolumes": AccessRule(ADMINS, NAMED, event="volume-backup-accepted"),
-        "RestoreVolume": AccessRule(ADMINS, NAMED, event="volume-restore-phase"),
+        "ListVolumes": AccessRule(ALL_USERS, NAMED),
+        "WatchVolumeOperations": AccessRule(ALL_USERS, NAMED),
+        "BackUpVolumes": AccessRule(ADMINS | DEVELOPERS, NAMED, event="volume-backup-accepted"),
+        "RestoreVolume": AccessRule(ADMINS | DEVELOPERS, NAMED, event="volume-restore-phase"),
         "RestoreMissingVolumes": AccessRule(ADMINS, NAMED, event="volume-restore-phase"),
         "MoveVolume": AccessRule(ADMINS, NAMED, event="volume-move-phase"),
-        "ConfirmVolume": AccessRule(ADMINS, NAMED, event="volume-restore-phase"),
-        "UndoVolume": AccessRule(ADMINS, NAMED, event="volume-undo-phase"),
+        "ConfirmVolume": AccessRule(ADMINS | DEVELOPERS, NAMED, event="volume-restore-phase"),
+        "UndoVolume": AccessRule(ADMINS | DEVELOPERS, NAMED, event="volume-undo-phase"),
         "DeleteVolumeBackups": AccessRule(ADMINS, NAMED, event="volume-backup-deletion-accepted"),
         "ExportVolumePassword": AccessRule(ADMINS, NAMED, event="volume-password-exported"),
     },
     "fairlead.api.v1.RollbackService": {"UndoRollout": AccessRule(ADMINS, NAMED, event="rollout-undone")},
-    # Nodes run what is in the registry, so only admins may write. A blob is invisible until an image references it.
+    # Nodes run what is in the registry, so admins write any name, and members only their tenant's.
+    # A blob is invisible until an image references it.
     "fairlead.api.v1.ImageService": {
-        "ListFleetImages": AccessRule(VIEWERS),
-        "FindMissingBlobs": AccessRule(ADMINS),
-        "UploadBlob": AccessRule(ADMINS),
-        "PutFleetImage": AccessRule(ADMINS, event="image-added"),
+        "ListFleetImages": AccessRule(ALL_USERS),
+        "FindMissingBlobs": AccessRule(ADMINS | DEVELOPERS),
+        "UploadBlob": AccessRule(ADMINS | DEVELOPERS),
+        "PutFleetImage": AccessRule(ADMINS | DEVELOPERS, event="image-added"),
         "VerifyFleetImage": AccessRule(ADMINS),
-        "DeleteFleetImage": AccessRule(ADMINS, event="image-removed"),
+        "DeleteFleetImage": AccessRule(ADMINS | DEVELOPERS, event="image-removed"),
         "PruneFleetImages": AccessRule(ADMINS, event="image-removed"),
         "ListRunningImages": AccessRule(VIEWERS, NAMED),
         "GetRunningLayer": AccessRule(VIEWERS, NAMED),
-        "FindMissingImages": AccessRule(OPERATORS, SPEC),
+        "FindMissingImages": AccessRule(PLANNERS, SPEC),
         "PrefetchImages": AccessRule(ADMINS, SPEC, event="images-prefetched"),
     },
     "fairlead.api.v1.RegistryService": {
@@ -218,10 +225,15 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "CreateControllerBackup": AccessRule(ADMINS, event="backup-created"),
     },
     "fairlead.api.v1.PeopleService": {
-        "InvitePerson": AccessRule(ADMINS, event="person-invited", allows_sso=False),
-        "ListPeople": AccessRule(ADMINS),
-        "RevokePerson": AccessRule(ADMINS, event="person-revoked"),
-        "RenewCertificate": AccessRule(VIEWERS, SELF, sensitive=True, allows_sso=False),
+        "InvitePerson": AccessRule(ADMINS | TENANT_ADMINS, event="person-invited", allows_sso=False),
+        "CreateCredential": AccessRule(ADMINS | TENANT_ADMINS, event="credential-created", allows_sso=False),
+        "ListPeople": AccessRule(ADMINS | TENANT_ADMINS),
+        "RevokePerson": AccessRule(ADMINS | TENANT_ADMINS, event="person-revoked"),
+        "RenewCertificate": AccessRule(ALL_USERS, SELF, sensitive=True, allows_sso=False),
+    },
+    "fairlead.api.v1.TenantService": {
+        "ListTenants": AccessRule(ALL_USERS, FILTERED),
+        "GetTenantUsage": AccessRule(ALL_USERS, FILTERED),
     },
     "fairlead.api.v1.SsoService": {
         "GetSsoSettings": AccessRule(ADMINS),
@@ -232,7 +244,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
     # The handler of IssueCredential decides which access each role gets. It also writes the audit entry, at most once
     # an hour for each identity, because kubectl calls it every minute.
     "fairlead.api.v1.KubeconfigService": {
-        "IssueCredential": AccessRule(VIEWERS, NAMED),
+        "IssueCredential": AccessRule(ALL_USERS, NAMED),
         "IssueStaticCredential": AccessRule(ADMINS, NAMED, event="kubeconfig-issued"),
         "ListKubeconfigs": AccessRule(VIEWERS, FILTERED),
     },
@@ -242,11 +254,11 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "VerifyAudit": AccessRule(ADMINS),
     },
     "fairlead.api.v1.WebService": {
-        "GetWeb": AccessRule(VIEWERS, SELF),
-        "CreateWebSession": AccessRule(VIEWERS, SELF, sensitive=True),
-        "ListWebSessions": AccessRule(VIEWERS, SELF),
-        "RevokeWebSession": AccessRule(VIEWERS, SELF, sensitive=True),
-        "OpenWebRelay": AccessRule(VIEWERS, SELF),
+        "GetWeb": AccessRule(ALL_USERS, SELF),
+        "CreateWebSession": AccessRule(ALL_USERS, SELF, sensitive=True),
+        "ListWebSessions": AccessRule(ALL_USERS, SELF),
+        "RevokeWebSession": AccessRule(ALL_USERS, SELF, sensitive=True),
+        "OpenWebRelay": AccessRule(ALL_USERS, SELF),
     },
     # A node's policy may restrict these further.
     "fairlead.api.v1.DockerService": {
@@ -319,10 +331,10 @@ def authorize_method(method: str, caller: Principal) -> AccessRule:
     if caller.role not in rule.roles:
         raise Denied(
             f"Permission denied: {caller.name} has the {caller.role} role, which cannot call {method_name}.",
-            _describe_required_role(rule.roles),
+            _describe_required_role(rule.roles, caller),
             reason=Reason.ROLE_TOO_LOW,
         )
-    if caller.clusters and rule.scope is FLEET:
+    if caller.clusters and caller.tenant is None and rule.scope is FLEET:
         raise build_scope_error(caller, f"{method_name} requires access to the whole fleet")
     if not rule.allows_sso and is_sso_name(caller.name):
         raise Denied(
@@ -355,8 +367,12 @@ def build_scope_error(caller: Principal, explanation: str) -> Denied:
     )
 
 
-def _describe_required_role(allowed: frozenset[Role]) -> str:
+def _describe_required_role(allowed: frozenset[Role], caller: Principal) -> str:
     """Return a hint that names the lowest role that may call a method."""
+    if caller.tenant and (tenant_roles := [role for role in TENANT_ROLES if role in allowed]):
+        return f"Ask an admin of your tenant for the {tenant_roles[0]} role."
+    if caller.tenant:
+        return "Run `fairlead status` to see your tenant. Only a fleet admin can grant access beyond it."
     user_roles = [role for role in USER_ROLES if role in allowed]
     if user_roles:
         return f"Run `fairlead context use NAME` to switch to a context with the {user_roles[0]} role."

@@ -13,8 +13,10 @@ import structlog
 
 from fairlead_controller.api import access
 from fairlead_controller.api.access import AccessRule, CallContext, ClusterScope
+from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.subjects import describe_subject, find_resource_cluster, list_resource_names, read_subject
 from fairlead_controller.concurrency.feed import ChangeFeed
+from fairlead_controller.fleet_state.tenant_members import has_tenant
 from fairlead_controller.grpc_server.values import check_request
 from fairlead_controller.model.security.credentials import track_certificate
 from fairlead_controller.model.user import User
@@ -130,6 +132,12 @@ class Authorizer:
         user = await self._store.read(lambda repositories: repositories.users.get(caller.name))
         if user is not None and caller.epoch < user.epoch:
             raise _build_revoked_error(call)
+        if (tenant := caller.tenant) and not await self._store.read(partial(has_tenant, scope=tenant)):
+            raise Denied(
+                f"Tenant {tenant} does not exist, so user {caller.name} has no access.",
+                "Ask a fleet admin for access to another tenant.",
+                reason=Reason.PERSON_REVOKED,
+            )
         if has_certificate and (user is None or _is_record_outdated(user, call, now)):
             with suppress(FairleadError):  # A user must be able to investigate a full disk.
                 await self._store.write_relaxed(
@@ -154,6 +162,10 @@ class Authorizer:
             raise access.build_scope_error(call.principal, "the request does not name a cluster or node")
         if any(map(describe_unstorable, names)):
             check_request(subject)  # Reject the name before it is looked up.
+        if tenant := call.principal.tenant:  # The handler limits the call to the tenant.
+            if set(names) != {format_resource_name(CLUSTERS, tenant.cluster)}:
+                raise access.build_scope_error(call.principal, "the request names another cluster or resource")
+            return
         for name in dict.fromkeys(names):
             if not call.principal.can_access(await self._store.read(partial(find_resource_cluster, resource=name))):
                 raise access.build_scope_error(

@@ -527,6 +527,24 @@ class Security(_Part):
     oidc: Oidc | None = None
 
 
+_Cpu = Annotated[str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(_coerce_to_str)]
+
+
+class NamespaceQuota(_Part):
+    """The part of a tenant's quota that an additional namespace gets. An unset value is an equal part."""
+
+    cpu: _Cpu | None = None
+    memory: Bytes | None = None
+    storage: Bytes | None = None
+    pods: Count | None = None
+
+
+class TenantOperator(_Part):
+    """The custom resources of an operator that all tenants can use, each as PLURAL.GROUP or *.GROUP."""
+
+    resources: tuple[Annotated[str, Field(pattern=r"^(\*|[a-z0-9-]+)(\.[a-z0-9-]+){2,}$", max_length=253)], ...] = ()
+
+
 class Tenant(_Part):
     """The admins, quota and network permissions of one team.
 
@@ -535,9 +553,7 @@ class Tenant(_Part):
     """
 
     admins: tuple[Annotated[str, Field(pattern=r"^(sso:)?[A-Za-z0-9][A-Za-z0-9._@+'-]*$")], ...] = ()
-    cpu: Annotated[
-        str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(_coerce_to_str)
-    ] = "2"
+    cpu: _Cpu = "2"
     memory: Bytes = "4Gi"
     storage: Bytes = "10Gi"
     pods: Count = 20
@@ -545,8 +561,12 @@ class Tenant(_Part):
     domains: tuple[Annotated[str, Field(pattern=DOMAIN_PATTERN)], ...] = ()
     reach: tuple[_Cidr, ...] = ()
     runtime: Annotated[str, Field(pattern=f"^$|{NAME_PATTERN}")] = ""
-    # This is omitted if unset, so that stored specs and their pins do not change.
+    # These are omitted if unset, so that stored specs and their pins do not change.
     tls_secrets: bool = Field(default=False, exclude_if=lambda value: not value)
+    namespaces: dict[Name, NamespaceQuota] = Field(
+        default_factory=dict, max_length=20, exclude_if=lambda value: not value
+    )
+    images: Bytes = Field(default="5Gi", exclude_if=lambda value: value == "5Gi")
 
 
 class ManifestEntry(_Part):
@@ -592,8 +612,18 @@ class ClusterConfig(_Part):
     components: dict[str, ComponentOptions] = Field(default_factory=dict)
     addons: Addons = Field(default_factory=Addons)
     tenants: dict[Annotated[str, Field(pattern=NAME_PATTERN)], Tenant] = Field(default_factory=dict)
+    tenant_operators: dict[Name, TenantOperator] = Field(default_factory=dict, exclude_if=lambda value: not value)
     manifests: tuple[_PathOrEntry, ...] = ()
     charts: tuple[ReleaseEntry, ...] = Field(default=(), exclude_if=lambda value: not value)
+
+    @property
+    def tenant_namespaces(self) -> dict[str, str]:
+        """The name of the tenant for each namespace that a tenant owns."""
+        return {
+            namespace: name
+            for name, tenant in self.tenants.items()
+            for namespace in (name, *(f"{name}-{suffix}" for suffix in tenant.namespaces))
+        }
 
     @property
     def upgrade_options(self) -> UpgradeOptions:

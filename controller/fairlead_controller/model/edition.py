@@ -48,6 +48,8 @@ class Edition(IntEnum):
     """Pods leave a failed node sooner, the ingress retries and changes without an outage, and reserves are larger."""
     RECORDED_VERSIONS = 16
     """A revision records the versions of its programs, also without the fleet's images. No container changes."""
+    TENANT_MEMBERS = 17
+    """Tenants have roles for members, private images, and the permissions that ordinary charts need."""
 
 
 LATEST_EDITION = max(Edition)

@@ -15,7 +15,7 @@ from fairlead_controller.pki.fleet_trust import read_trust, record_issuance
 from fairlead_controller.pki.signing import IssueStamp, PublicKey
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Missing
-from fairlead_wire.security.identity import USER_ROLES, Principal, Role
+from fairlead_wire.security.identity import RANKED_ROLES, Principal, Role
 
 
 def read_issuer(repositories: Repositories) -> tuple[FleetRecord, CaRecord]:
@@ -74,7 +74,7 @@ def record_certificate_holder(
     role = principal.role
     clusters = principal.clusters
     if user.ends_at > now:
-        role = max(role, Role(user.role), key=USER_ROLES.index)
+        role = max(role, Role(user.role), key=RANKED_ROLES.index)
         has_all_clusters = not clusters or not user.clusters  # no list means no restriction
         clusters = () if has_all_clusters else tuple(sorted({*clusters, *user.clusters}))
     # Cancel a pending invitation, which would grant unintended access with the new role or clusters.

@@ -144,7 +144,12 @@ def guess_resource(document: Document) -> Resource:
 
 def is_custom(document: Document) -> bool:
     """Return whether a manifest is a custom resource, based on its API group."""
-    return not _BUILTIN_GROUP.fullmatch(get_group_and_kind(document)[0])
+    return not is_builtin_group(get_group_and_kind(document)[0])
+
+
+def is_builtin_group(group: str) -> bool:
+    """Return whether the API server itself serves an API group."""
+    return bool(_BUILTIN_GROUP.fullmatch(group))
 
 
 def is_namespaced(document: Document, custom_resources: CustomResources) -> bool:

@@ -19,7 +19,7 @@ from fairlead_controller.wiring.config import format_endpoint
 from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
-from fairlead_wire.security.identity import Principal, Role, encode_key_pem, generate_key
+from fairlead_wire.security.identity import TENANT_ROLES, Principal, Role, encode_key_pem, generate_key
 from fairlead_wire.security.renewal_policy import RENEWABLE_DAYS
 from fairlead_wire.util.atomic_files import write_private
 
@@ -67,6 +67,8 @@ def parse_key_options(key_file: Path | None, passphrase_file: Path | None, crede
 def make_user_principal(name: str, role: str) -> Principal:
     """Return the principal for a user. Raises `Invalid` for a name that the event log could not display."""
     validate_user_name(name)
+    if role in TENANT_ROLES:
+        raise Invalid(f"The {role} role requires a tenant.", "Run `fairlead user invite NAME --tenant TENANT`.")
     return Principal(name, Role(role))
 
 

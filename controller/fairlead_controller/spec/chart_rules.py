@@ -24,7 +24,7 @@ def check_charts(spec: ClusterConfig, files: Mapping[str, str]) -> Iterator[Prob
         elif first != where:
             message = f"{entry.name} is already used in namespace {entry.namespace} ({first}). Rename or remove one."
             yield Problem(f"{where}.name", message)
-        elif isinstance(entry, ReleaseEntry) and entry.namespace in spec.tenants:
+        elif isinstance(entry, ReleaseEntry) and entry.namespace in spec.tenant_namespaces:
             message = (
                 "is a tenant's namespace. Its users could edit Helm's records, which Fairlead applies as a cluster "
                 "admin. Use another namespace, or let the tenant run Helm."
@@ -37,7 +37,7 @@ def check_charts(spec: ClusterConfig, files: Mapping[str, str]) -> Iterator[Prob
 def list_chart_notes(spec: ClusterConfig) -> Iterator[str]:
     """Yield notes about the chart entries of a valid spec."""
     entries = (entry for entry in spec.manifests if isinstance(entry, ChartEntry))
-    if rendered := [entry.key for entry in entries if entry.namespace not in spec.tenants]:
+    if rendered := [entry.key for entry in entries if entry.namespace not in spec.tenant_namespaces]:
         yield (
             f"Charts in spec.manifests are only rendered, so their hooks and `lookup` do not work as with Helm. Move "
             f"these entries unchanged to spec.charts, which recreates no object: {', '.join(rendered)}."

@@ -89,6 +89,10 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "except in clusters that were created with the AlwaysPullImages admission plugin or by a Fairlead "
             "version without add-ons. In those clusters, enable each add-on here."
         ),
+        "tenantOperators": (
+            "Operators and monitoring systems that serve all tenants, by the namespace of their pods. Those pods can "
+            "connect to the tenants' pods."
+        ),
         "tenants": (
             "Tenants by name, for multi-tenancy. Each tenant gets a namespace of the same name, with a ResourceQuota, "
             "RBAC roles, a NetworkPolicy and the `baseline` Pod Security Standard. At most 500. The names `default`, "
@@ -426,7 +430,23 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         **_CHART_FIELDS,
         "apiVersions": "Additional entries for `.Capabilities.APIVersions`, as GROUP/VERSION or GROUP/VERSION/KIND.",
     },
+    "TenantOperator": {
+        "resources": (
+            "Custom resources that tenants can manage, such as `clusters.postgresql.cnpg.io`, or "
+            "`*.postgresql.cnpg.io` for a whole API group. Offer only resources that cannot affect other namespaces."
+        ),
+    },
+    "NamespaceQuota": {
+        key: f"The namespace's part of the tenant's `{key}`. If omitted, it is that quota divided by the number of the "
+        "tenant's namespaces."
+        for key in ("cpu", "memory", "storage", "pods")
+    },
     "Tenant": {
+        "namespaces": (
+            "Additional namespaces, by suffix: `staging` in tenant `shop` creates `shop-staging`. Each has its own "
+            "network isolation and a part of the quota. The tenant's first namespace keeps the rest."
+        ),
+        "images": "Image quota: the maximum total size of the images that the tenant's members push.",
         "admins": (
             "Users who can manage workloads in the tenant's namespace. Create a kubeconfig for each with "
             "`fairlead kubeconfig CLUSTER --tenant TENANT --user USER`. Removing a user from the list revokes the "

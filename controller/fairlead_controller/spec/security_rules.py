@@ -28,7 +28,7 @@ def find_problems(spec: ClusterSpec, files: Mapping[str, str]) -> Iterator[Probl
     yield from _check_flag_conflicts(security, get_apiserver_flags(config))
     exempt_namespaces = security.pod_security.exempt_namespaces if security.pod_security else ()
     for namespace in exempt_namespaces:
-        if namespace in config.tenants:
+        if namespace in config.tenant_namespaces:
             yield Problem(
                 "spec.security.podSecurity.exemptNamespaces",
                 f"{namespace} is a tenant's namespace, and an exemption would let the tenant run privileged pods. "

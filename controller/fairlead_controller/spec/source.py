@@ -68,7 +68,7 @@ def read_source(message: clusters_pb2.ClusterSource, schema_lookup: SchemaLookup
     files = normalize_zone_files(spec, message.files)
     texts = {path: message.files[path] for path in list_manifest_files(spec.spec, message.files)}
     manifests = read_manifests(
-        texts, find_default_namespaces(spec.spec, texts), (*_SYSTEM_NAMESPACES, *spec.spec.tenants)
+        texts, find_default_namespaces(spec.spec, texts), (*_SYSTEM_NAMESPACES, *spec.spec.tenant_namespaces)
     )
     files |= manifests.files | collect_component_files(spec.spec, message.files)
     files |= read_charts(spec.spec, message.files)

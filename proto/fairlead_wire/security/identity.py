@@ -20,12 +20,33 @@ PrivateKey = ec.EllipticCurvePrivateKey
 
 
 class Role(StrEnum):
-    """The role of a caller. Users and programs rank VIEWER < OPERATOR < ADMIN. AGENT is outside this order."""
+    """The role of a caller. `RANKED_ROLES` orders the roles of users and programs."""
 
+    TENANT_READ_ONLY = "tenant-read-only"
+    TENANT_DEVELOPER = "tenant-developer"
+    TENANT_ADMIN = "tenant-admin"
     VIEWER = "viewer"
+    PLANNER = "planner"
     OPERATOR = "operator"
     ADMIN = "admin"
     AGENT = "agent"
+
+
+@dataclass(frozen=True)
+class TenantScope:
+    """One tenant of one cluster. Its text, CLUSTER/TENANT, takes the place of a cluster's name in a role's scope."""
+
+    cluster: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.cluster}/{self.name}"
+
+
+def parse_tenant_scope(text: str) -> TenantScope | None:
+    """Return the tenant in an entry of a role's scope, or None if the entry names a whole cluster."""
+    cluster, separator, name = text.partition("/")
+    return TenantScope(cluster, name) if separator else None
 
 
 @dataclass(frozen=True)
@@ -35,6 +56,9 @@ class Principal:
     `clusters` limits the role to these clusters, and is empty for the whole fleet. `epoch` increases each time the name
     is revoked, which invalidates certificates with a lower epoch. `invited` marks a short-lived certificate that is
     renewed while it is in use. `renewable` marks a one-year certificate that is renewed in the same way.
+
+    A member of a tenant has a tenant role, and a `TenantScope` as the only entry of `clusters`. That entry equals no
+    cluster's name, so code that filters by cluster shows a member nothing.
     """
 
     name: str
@@ -44,13 +68,22 @@ class Principal:
     invited: bool = False
     renewable: bool = False
 
+    @property
+    def tenant(self) -> TenantScope | None:
+        """The tenant of a member, or None for any other principal."""
+        is_member = self.role in TENANT_ROLES and len(self.clusters) == 1
+        return parse_tenant_scope(self.clusters[0]) if is_member else None
+
     def can_access(self, cluster: str) -> bool:
         """Return whether the role applies to this cluster. An empty name stands for resources outside any cluster."""
         return not self.clusters or cluster in self.clusters
 
 
-USER_ROLES = (Role.VIEWER, Role.OPERATOR, Role.ADMIN)
-"""The roles of users, from the lowest to the highest."""
+USER_ROLES = (Role.VIEWER, Role.PLANNER, Role.OPERATOR, Role.ADMIN)
+"""The roles for the fleet or for whole clusters, from the lowest to the highest."""
+TENANT_ROLES = (Role.TENANT_READ_ONLY, Role.TENANT_DEVELOPER, Role.TENANT_ADMIN)
+"""The roles of a tenant's members, from the lowest to the highest."""
+RANKED_ROLES = (*TENANT_ROLES, *USER_ROLES)
 _CLUSTER_OID, _EPOCH_OID, _INVITED_OID = NameOID.ORGANIZATIONAL_UNIT_NAME, NameOID.GENERATION_QUALIFIER, NameOID.TITLE
 _POLICY_OID = x509.ObjectIdentifier("2.5.4.13")  # description
 
@@ -117,7 +150,8 @@ def parse_principal(certificate: x509.Certificate) -> Principal | None:
     validity = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     invited = bool(read_attribute(_INVITED_OID))
     renewable = not invited and is_renewable("".join(read_attribute(_POLICY_OID)), validity.total_seconds())
-    return Principal(names[0], Role(roles[0]), read_attribute(_CLUSTER_OID), epoch, invited, renewable)
+    principal = Principal(names[0], Role(roles[0]), read_attribute(_CLUSTER_OID), epoch, invited, renewable)
+    return None if principal.role in TENANT_ROLES and principal.tenant is None else principal
 
 
 def build_subject_attributes(principal: Principal) -> tuple[x509.NameAttribute[str], ...]:

@@ -11,12 +11,19 @@ from typing import Annotated
 
 import typer
 
+from fairlead_cli import contexts
 from fairlead_cli.client import UNKNOWN_THERE, Client
 from fairlead_cli.commands.access.credential import GroupOption, ReadOnlyOption, TenantOption, UserOption
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.credential_plugin import create_exec_kubeconfig
 from fairlead_cli.emergency_kubeconfig import get_ca_bundle, read_file
-from fairlead_cli.framework.options import ClusterName, create_command_app, format_examples, run_with_client
+from fairlead_cli.framework.options import (
+    ClusterName,
+    create_command_app,
+    format_examples,
+    get_global_options,
+    run_with_client,
+)
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_document, print_result
 from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
@@ -29,6 +36,7 @@ from fairlead_cli.kubeconfig_file import (
 from fairlead_cli.kubeconfig_issuing import issue_static_kubeconfig, write_kubeconfig
 from fairlead_cli.kubeconfig_routes import API_SERVER_PORT, describe_detour, route_kubeconfig
 from fairlead_cli.kubernetes_access import AccessRequest
+from fairlead_cli.membership import find_own_tenant
 from fairlead_cli.recovery_files import get_kubeconfig_path, list_clusters
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import format_local_time
@@ -91,7 +99,7 @@ def kubeconfig(
 
     An exec kubeconfig gets short-lived certificates from the controller, so its access ends when your user is revoked.
     It works only on this machine. A static kubeconfig can be copied and works without the controller, but it cannot be
-    revoked. Only admins can get a static kubeconfig.
+    revoked. Only admins can get a static kubeconfig. A tenant's member gets an exec kubeconfig for that tenant.
 
     The private key is generated on this machine. Only a certificate signing request (CSR) is sent to the controller.
 
@@ -109,6 +117,9 @@ def kubeconfig(
             "Cannot use --exec and --ttl together, because the exec plugin renews its certificates automatically.",
             "Remove --ttl, or use --static.",
         )
+    if own := find_own_tenant(contexts.find(get_global_options(context).context)):
+        tenant = tenant or own.name
+        use_plugin = not ttl if use_plugin is None else use_plugin
     access = AccessRequest(name, read_only, tuple(group or ()), tenant, user)
     seconds = parse_duration(ttl) if ttl else 0
 

@@ -79,6 +79,10 @@ def login(
     role: Annotated[
         UserRole | None, typer.Option(help="Role of the single sign-on session. Default: your highest role.")
     ] = None,
+    tenant: Annotated[
+        str,
+        typer.Option("--tenant", metavar="TENANT", help="Tenant of the single sign-on session, if you have several."),
+    ] = "",
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Log in with an invitation or single sign-on (OIDC).
@@ -93,7 +97,7 @@ def login(
 
     To log in to an image registry, use `fairlead registry set`.
     """
-    has_sso_options = bool(address or role) or device is not None or port != DEFAULT_REDIRECT_PORT
+    has_sso_options = bool(address or role or tenant) or device is not None or port != DEFAULT_REDIRECT_PORT
     if invitation and has_sso_options:
         raise Invalid("--invitation cannot be combined with single sign-on options.", "Remove either of them.")
     previous = None if invitation else _find_sso_context(name or get_global_options(context).context)
@@ -103,7 +107,7 @@ def login(
     login_address = None if invitation else find_login_address(normalize_invisible(text))
     if device is None:
         device = not has_display()
-    options = LoginOptions(device, port, role or "")
+    options = LoginOptions(device, port, role or "", tenant)
     if login_address:
         new_context = _log_in_at_address(login_address, name, force, options)
     elif previous and not text.strip():

@@ -42,8 +42,8 @@ def set_provider(
         typer.Option(
             "--group",
             metavar="GROUP=ROLE[:CLUSTERS]",
-            help="Grant the viewer, operator or admin role to a group, optionally only for comma-separated clusters. "
-            "Can be repeated.",
+            help="Grant a role to a group, optionally only for comma-separated clusters. A tenant role needs its "
+            "tenant, as in shop-devs=tenant-developer:main/shop. Can be repeated.",
         ),
     ],
     client_secret_file: Annotated[

@@ -44,6 +44,7 @@ class LoginOptions:
     uses_device_flow: bool
     port: int
     role: str = ""
+    tenant: str = ""
 
 
 async def log_in_at_address(name: str, address: LoginAddress, options: LoginOptions) -> Context:
@@ -69,7 +70,7 @@ async def log_in_again(context: Context, options: LoginOptions) -> Context:
 
 async def _log_in(name: str, endpoint: str, trust: Credentials, options: LoginOptions) -> Context:
     key = generate_key()
-    request = pb.FinishSsoLoginRequest(csr=build_csr(key), role=options.role)
+    request = pb.FinishSsoLoginRequest(csr=build_csr(key), role=options.role, tenant=options.tenant)
     async with open_channel(endpoint, trust) as channel:
         flow = _LoginFlow(sso_pb2_grpc.SsoLoginServiceStub(channel), endpoint, request)
         response = await (flow.run_on_device() if options.uses_device_flow else flow.run_in_browser(options.port))

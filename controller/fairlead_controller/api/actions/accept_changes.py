@@ -15,6 +15,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
 from fairlead_controller.fleet_state.activities import read_activities
 from fairlead_controller.fleet_state.operation_state import store_operations
+from fairlead_controller.fleet_state.tenant_members import revoke_former_members
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
@@ -34,12 +35,14 @@ from fairlead_wire.reasons import Reason
 class AcceptedChange:
     """The result of accepting a cluster change, with the operation that applies it.
 
-    `superseded_ids` has the IDs of the operations that it replaced.
+    `superseded_ids` has the IDs of the operations that it replaced. `revoked_users` has the members of the tenants that
+    it deleted.
     """
 
     operation: Operation
     changed: bool = True
     superseded_ids: tuple[str, ...] = ()
+    revoked_users: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -231,13 +234,16 @@ class ChangeAcceptor:
         repositories.operations.add(operation)
         if self.skipped_checks_message:
             mutations.record_event(repositories, event.at, "checks-skipped", self.skipped_checks_message, cluster)
-        return AcceptedChange(operation, superseded_ids=tuple(item.id for item in superseded))
+        revoked_users = revoke_former_members(repositories, cluster, event.at)
+        return AcceptedChange(operation, True, tuple(item.id for item in superseded), revoked_users)
 
 
 async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> None:
     """Notify the watchers of an accepted change and of the operations that it superseded, and wake the reconciler."""
     for operation_id in (*accepted.superseded_ids, accepted.operation.id):
         deps.feed.publish(f"operation/{operation_id}")
+    for name in accepted.revoked_users:
+        deps.authorizer.cancel_calls(name)
     deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
 
 

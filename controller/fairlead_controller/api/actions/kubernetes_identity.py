@@ -40,6 +40,8 @@ def choose_identity(access: KubernetesAccess, cluster: Cluster, caller: Principa
     have the RBAC objects for read-only access.
     """
     _validate_access(access)
+    if caller.tenant:
+        return _choose_member_identity(access, cluster, caller, caller.tenant.name)
     _authorize_access(access, cluster, caller)
     user = access.user or caller.name
     if access.tenant:
@@ -59,6 +61,26 @@ def choose_identity(access: KubernetesAccess, cluster: Cluster, caller: Principa
         )
     groups = (certificates.READERS,) if access.read_only else tuple(sorted(set(access.groups)))
     return KubernetesIdentity(user, certificates.get_limited_user_name(user), groups)
+
+
+def _choose_member_identity(
+    access: KubernetesAccess, cluster: Cluster, caller: Principal, tenant: str
+) -> KubernetesIdentity:
+    """Return the identity of a tenant's member. No admin binds roles to its name, so only its group grants access."""
+    if access.groups or access.tenant not in ("", tenant) or access.user not in ("", caller.name):
+        raise Denied(
+            f"Permission denied: {caller.name} can get only their own access to tenant {tenant}.",
+            "Run `fairlead kubeconfig --merge`.",
+            reason=Reason.ROLE_TOO_LOW,
+        )
+    if cluster.edition < Edition.TENANT_MEMBERS:
+        raise Refused(
+            f"Cluster {cluster.name} has no roles for members, because an older Fairlead version applied its spec.",
+            "Ask a fleet admin to run `fairlead apply -f cluster.yaml` with the current spec, then try again.",
+            reason=Reason.APPLY_REQUIRED,
+        )
+    group = certificates.get_tenant_group_name(tenant, access.read_only or caller.role is Role.TENANT_READ_ONLY)
+    return KubernetesIdentity(caller.name, f"fairlead:member:{caller.name}"[:MAX_NAME_LENGTH], (group,))
 
 
 def _validate_access(access: KubernetesAccess) -> None:

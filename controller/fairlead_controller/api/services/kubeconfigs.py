@@ -86,7 +86,9 @@ class KubeconfigService(kubeconfigs_pb2_grpc.KubeconfigServiceServicer):
     async def _require_cluster(self, resource_name: str) -> Cluster:
         name = parse_resource_name(CLUSTERS, resource_name)
         cluster = await self._deps.store.read(lambda repositories: repositories.clusters.get(name))
-        if cluster is None or not get_caller().can_access(name):
+        caller = get_caller()
+        is_own = caller.tenant.cluster == name if caller.tenant else caller.can_access(name)
+        if cluster is None or not is_own:
             raise build_not_found_error(CLUSTERS, name)
         return cluster
 

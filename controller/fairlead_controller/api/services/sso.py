@@ -180,7 +180,9 @@ class SsoLoginService(sso_pb2_grpc.SsoLoginServiceServicer):
                 expire_time=to_timestamp(read_expiry(chain)),
             )
 
-        completion = Completion(request.ticket, get_peer_address(context), request.code, role=request.role)
+        completion = Completion(
+            request.ticket, get_peer_address(context), request.code, role=request.role, tenant=request.tenant
+        )
         announce_endpoints(context, await self._deps.store.read(lambda repositories: repositories.fleets.get()))
         result = await self._logins.complete(completion, certify)
         return pb.FinishSsoLoginResponse(slow_down=result.slow_down) if isinstance(result, Waiting) else result

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
@@ -16,6 +15,7 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions.join_tokens import revoke_join_tokens
 from fairlead_controller.api.actions.kubeconfigs import SHORT_TTL_SECONDS
+from fairlead_controller.api.actions.members import authorize_grant, can_manage, qualify_name, validate_grant
 from fairlead_controller.api.actions.sso.users import is_valid_sso_name
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -25,8 +25,8 @@ from fairlead_controller.api.views.endpoints import announce_endpoints, format_e
 from fairlead_controller.api.views.kubeconfigs import list_kubeconfig_messages
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.api.views.role_warnings import list_role_warnings
+from fairlead_controller.fleet_state.tenant_members import has_tenant
 from fairlead_controller.grpc_server.caller import get_peer_address, get_peer_issuer_id
-from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.security.issued_kubeconfig import KubeconfigState
 from fairlead_controller.model.user import User, validate_user_name
 from fairlead_controller.pki.csr import extract_public_key
@@ -37,14 +37,13 @@ from fairlead_wire.errors import Denied, Exists, Invalid, Missing, Problem, Refu
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security import identity
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
-from fairlead_wire.security.identity import Principal, Role
+from fairlead_wire.security.identity import Principal, Role, TenantScope
 from fairlead_wire.security.join_token import create_token, hash_secret
 from fairlead_wire.security.renewal_policy import RENEWABLE_DAYS
 from fairlead_wire.security.sso import USER_PREFIX
 
 CERTIFICATE_DAYS = 30
 DAY_SECONDS = 86_400
-MAX_CLUSTERS = 100
 
 
 class UserService(people_pb2_grpc.PeopleServiceServicer):
@@ -62,12 +61,15 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             raise Invalid(
                 f"Cannot invite {name}: invalid options.", "Run `fairlead user invite --help` for usage.", problems
             )
+        tenant = authorize_grant(get_caller(), request.role, clusters)
+        name = qualify_name(name, tenant)
+        validate_user_name(name)
         now = self._deps.clock.now()
         random = self._deps.clock.random_bytes(16)
         expires_at = now + (request.ttl_seconds or DAY_SECONDS)
 
         def store_invitation(repositories: Repositories) -> tuple[User, str]:
-            stored = repositories.users.get(name) or User(name)
+            stored = _read_grantee(repositories, name, tenant)
             if stored.ends_at > now and (stored.role, stored.clusters) != (request.role, clusters):
                 raise Exists(
                     f"Cannot invite {name} with different permissions: the user still has a valid certificate as "
@@ -93,7 +95,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             invitation=invitation,
             expire_time=to_timestamp(expires_at),
             notes=(
-                *_warn_of_unknown_clusters(clusters, [cluster.name for cluster in existing]),
+                *_warn_of_unknown_clusters(() if tenant else clusters, [cluster.name for cluster in existing]),
                 *list_role_warnings(name, request.role, clusters),
             ),
         )
@@ -101,6 +103,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
     async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
         """Return one page of users, sorted by name."""
         users = await self._deps.store.read(lambda repositories: repositories.users.all())
+        users = tuple(user for user in users if can_manage(get_caller(), user))
         now = self._deps.clock.now()
         entries, next_token = paginate(users, lambda user: user.name, USERS, request.page_size, request.page_token)
         return pb.ListPeopleResponse(
@@ -109,7 +112,8 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
 
     async def RevokePerson(self, request: pb.RevokePersonRequest, context: Any) -> pb.RevokePersonResponse:
         """Revoke a user's certificates, sessions and join tokens, and cancel the user's running calls."""
-        name = parse_resource_name(USERS, request.name)
+        caller = get_caller()
+        name = qualify_name(parse_resource_name(USERS, request.name), caller.tenant)
         now = self._deps.clock.now()
         if not is_valid_sso_name(name):
             validate_user_name(name.removeprefix(USER_PREFIX))
@@ -122,7 +126,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
         def revoke_access(repositories: Repositories) -> pb.RevokePersonResponse:
             user = _revoke_user(repositories, name, request.unseen, now)
             token_ids = revoke_join_tokens(repositories, name, now, get_caller().name)
-            kubeconfigs = list_kubeconfig_messages(repositories, now, user=name)
+            kubeconfigs = () if caller.tenant else list_kubeconfig_messages(repositories, now, user=name)
             return pb.RevokePersonResponse(
                 person=_build_user_message(user, now),
                 revoked_tokens=[format_resource_name(TOKENS, token_id) for token_id in token_ids],
@@ -205,7 +209,9 @@ def _revoke_user(repositories: Repositories, name: str, allow_unknown: bool, now
     With `allow_unknown`, a name that is not in the database can be revoked too.
     """
     stored = repositories.users.get(name)
-    if stored is None and not allow_unknown:
+    caller = get_caller()
+    is_visible = can_manage(caller, stored) if stored else allow_unknown and caller.tenant is None
+    if not is_visible:
         raise Missing(
             f"User {name!r} not found.",
             "Run `fairlead user ls` to list users. Users with a certificate from an older Fairlead version are "
@@ -237,15 +243,19 @@ def _warn_of_unknown_clusters(requested: Sequence[str], existing: Sequence[str])
 
 
 def _validate_invitation_request(request: pb.InvitePersonRequest) -> Iterator[Problem]:
-    if request.role not in identity.USER_ROLES:
-        yield Problem("role", f"must be one of {', '.join(identity.USER_ROLES)} (got {request.role!r})")
+    yield from validate_grant(request.role, request.clusters)
     if not 0 <= request.ttl_seconds <= 7 * DAY_SECONDS:
         yield Problem("ttl_seconds", "must be between 1 second and 7 days")
-    if len(request.clusters) > MAX_CLUSTERS:
-        yield Problem("clusters", f"must have at most {MAX_CLUSTERS} entries")
-    for cluster in request.clusters[:MAX_CLUSTERS]:
-        if not re.fullmatch(NAME_PATTERN, cluster):
-            yield Problem("clusters", f"{cluster!r} is not a valid cluster name (use a-z, 0-9 and dashes)")
+
+
+def _read_grantee(repositories: Repositories, name: str, tenant: TenantScope | None) -> User:
+    """Return the record of the user who gets a role. Raises `Missing` for an unknown tenant, and `Exists`."""
+    if tenant and not has_tenant(repositories, tenant):
+        raise Missing(f"Tenant {tenant} not found.", "Add the tenant to spec.tenants and apply the spec.")
+    stored = repositories.users.get(name)
+    if stored is not None and not can_manage(get_caller(), stored):
+        raise Exists(f"The user name {name} is not available.", "Choose another name.")
+    return stored or User(name)
 
 
 def _describe_role(user: User) -> str:

@@ -22,7 +22,7 @@ from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.user import SessionKind, WebSession
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Refused
-from fairlead_wire.security.identity import USER_ROLES, Role
+from fairlead_wire.security.identity import TENANT_ROLES, USER_ROLES, Role
 from fairlead_wire.security.join_token import hash_secret
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -144,7 +144,8 @@ def _build_session(request: pb.CreateWebSessionRequest, session_id: str, secret:
     caller = get_caller()
     kind = _KINDS.get(request.kind)
     role = request.role or caller.role
-    allowed = USER_ROLES[: USER_ROLES.index(caller.role) + 1]
+    roles = TENANT_ROLES if caller.tenant else USER_ROLES
+    allowed = roles[: roles.index(caller.role) + 1]
     if kind is None:
         raise Invalid(
             "The request does not specify a valid kind of dashboard session.",

@@ -5,22 +5,31 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
-ROLES = ("viewer", "operator", "admin")
+ROLES = ("tenant-read-only", "tenant-developer", "tenant-admin", "viewer", "planner", "operator", "admin")
 """The roles of users, from the lowest to the highest."""
 
 
 @dataclass(frozen=True)
 class GroupMapping:
-    """Grants a role to the members of a group. `clusters` limits the role, and is empty for the whole fleet."""
+    """Grants a role to the members of a group. `clusters` limits the role, and is empty for the whole fleet.
+
+    For a tenant role, its only entry is CLUSTER/TENANT.
+    """
 
     group: str
     role: str
     clusters: tuple[str, ...] = ()
 
+    @property
+    def tenant(self) -> str:
+        """The CLUSTER/TENANT of a tenant role, or "" for any other role."""
+        return self.clusters[0] if self.role.startswith("tenant-") else ""
+
     def includes(self, other: GroupMapping) -> bool:
         """Return whether this mapping grants the same group at least everything that `other` grants."""
         has_clusters = not self.clusters or (bool(other.clusters) and set(other.clusters) <= set(self.clusters))
-        return self.group == other.group and ROLES.index(self.role) >= ROLES.index(other.role) and has_clusters
+        has_same_subject = (self.group, self.tenant) == (other.group, other.tenant)
+        return has_same_subject and ROLES.index(self.role) >= ROLES.index(other.role) and has_clusters
 
 
 @dataclass(frozen=True)
@@ -46,13 +55,22 @@ class SsoSettings:
     ca_bundle: str = ""
     client_secret: str = field(default="", repr=False)
 
-    def find_grant(self, groups: Collection[str], role: str = "") -> Grant | None:
+    def find_grant(self, groups: Collection[str], role: str = "", tenant: str = "") -> Grant | None:
         """Return the access of a user in `groups`, or None if no mapping grants the role.
 
         The default role is the highest that any of the groups has. The role applies to every cluster in which one of
         the groups has that role or a higher one.
+
+        A session has either a role for clusters, or a role in one tenant. `tenant` selects one, as TENANT or
+        CLUSTER/TENANT. The default is the tenant with the highest role, if the groups grant nothing else.
         """
         matches = [mapping for mapping in self.mappings if mapping.group in groups]
+        if tenant or role.startswith("tenant-"):
+            matches = [
+                item for item in matches if item.tenant and tenant in ("", item.tenant, *item.tenant.split("/")[1:])
+            ]
+        chosen = max(matches, key=lambda mapping: ROLES.index(mapping.role), default=None)
+        matches = [mapping for mapping in matches if chosen and mapping.tenant == chosen.tenant]
         role = role or max((mapping.role for mapping in matches), key=ROLES.index, default=ROLES[0])
         matches = [mapping for mapping in matches if ROLES.index(mapping.role) >= ROLES.index(role)]
         if not matches:

@@ -51,6 +51,11 @@ def get_tenant_user_name(tenant: str, admin: str) -> str:
     return f"tenant:{tenant}:{admin}"
 
 
+def get_tenant_group_name(tenant: str, is_read_only: bool) -> str:
+    """Return the group of a tenant's members. Only short-lived certificates have it."""
+    return f"fairlead:tenant:{tenant}:{'readers' if is_read_only else 'developers'}"
+
+
 def _get_cert_path(component: str, name: str) -> str:
     return f"{paths.get_cert_dir(component)}/{name}.crt"
 

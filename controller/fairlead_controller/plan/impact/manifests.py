@@ -44,7 +44,7 @@ def plan_checks(state: ClusterState) -> Iterator[ImpactCheck]:
     entries = [entry for entry in config.manifests if isinstance(entry, ChartEntry)]
     if entries and can_list_helm_releases_and_crds(state):
         topic = "whether Helm also manages the charts in spec.manifests"
-        yield ImpactCheck(topic, (_RELEASES,), partial(_find_release_conflicts, entries, config.tenants))
+        yield ImpactCheck(topic, (_RELEASES,), partial(_find_release_conflicts, entries, config.tenant_namespaces))
 
 
 def _find_release_conflicts(

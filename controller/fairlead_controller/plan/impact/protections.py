@@ -75,6 +75,11 @@ def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
     notes = [note for note in _list_tenant_gaps(new) if note not in reported]
     if old is None:
         return notes
+    if deleted := sorted(old.spec.spec.tenants.keys() - new.spec.spec.tenants.keys()):
+        notes.append(
+            f"The members and credentials of these tenants are revoked, and an undo does not restore them: "
+            f"{join_names(deleted)}."
+        )
     restricted = find_tenants_without_tls_secrets(new) - find_tenants_without_tls_secrets(old)
     if existing := sorted(restricted.intersection(old.spec.spec.tenants)):
         notes.append(

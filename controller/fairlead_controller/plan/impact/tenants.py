@@ -12,6 +12,7 @@ from fairlead_controller.model.cluster_spec import Tenant
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.plan.desired.addons.tenant_access import ISOLATION_POLICY, READERS_BINDING, is_confined
 from fairlead_controller.plan.desired.addons.tenant_rules import (
     ADMINS_BINDING,
     find_tenants_without_tls_secrets,
@@ -21,6 +22,7 @@ from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_viol
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_controller.plan.tenant_quotas import list_namespace_settings
 from fairlead_wire.kubernetes.ingress_keys import REMEDY, KeyIndex, find_reserved_keys
 from fairlead_wire.protocol.assignment import ObjectSpec
 
@@ -40,8 +42,8 @@ Finder = Callable[[str, Tenant, Objects], Iterable[Impact]]
 
 def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
     """Yield impact checks for tenants that are new, have changed or lose admins."""
-    before = old.spec.spec.tenants
-    after = new.spec.spec.tenants
+    before = list_namespace_settings(old.spec.spec)
+    after = list_namespace_settings(new.spec.spec)
     gets_new_rules = old.edition < Edition.STRICTER_ADDONS
     changed = {
         name: tenant
@@ -95,7 +97,7 @@ def _find_collisions(objects: Objects) -> Iterator[Impact]:
 
 
 def _list_tenants_with_key_rules(cluster: Cluster) -> set[str]:
-    return set(cluster.spec.spec.tenants) if cluster.edition >= Edition.TENANT_INGRESS_KEYS else set()
+    return set(cluster.spec.spec.tenant_namespaces) if cluster.edition >= Edition.TENANT_INGRESS_KEYS else set()
 
 
 def _find_reserved_names(tenants: Set[str], objects: Objects) -> Iterator[Impact]:
@@ -162,7 +164,7 @@ def _find_conflicts(name: str, tenant: Tenant, objects: Objects) -> Iterator[Imp
 def _find_open_policies(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each NetworkPolicy that allows traffic in addition to the tenant's policy."""
     for policy in objects["networkpolicies"]:
-        if policy["metadata"]["name"] != "tenant" and (policy["spec"].get("ingress") or policy["spec"].get("egress")):
+        if policy["metadata"]["name"] != ISOLATION_POLICY and not is_confined(policy):
             message = (
                 f"NetworkPolicy {format_name(policy)} allows traffic in addition to the policy of tenant {name}, "
                 "which can defeat the tenant's network isolation. Delete this NetworkPolicy unless the extra "
@@ -295,9 +297,9 @@ def _find_remaining_access(name: str, tenant: Tenant, objects: Objects) -> Itera
 
 
 def _list_bindings(objects: Objects) -> Iterator[tuple[Document, list[Document]]]:
-    """Yield each RoleBinding with its subjects, except the binding that Fairlead manages for the tenant's admins."""
+    """Yield each RoleBinding with its subjects, except those that Fairlead manages for the tenant's members."""
     for binding in objects["rolebindings"]:
-        if binding["metadata"]["name"] != ADMINS_BINDING:
+        if binding["metadata"]["name"] not in (ADMINS_BINDING, READERS_BINDING):
             yield binding, binding.get("subjects") or []
 
 

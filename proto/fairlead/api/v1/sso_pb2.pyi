@@ -391,6 +391,7 @@ class FinishSsoLoginRequest(_message.Message):
     CODE_FIELD_NUMBER: _builtins.int
     CSR_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
+    TENANT_FIELD_NUMBER: _builtins.int
     ticket: _builtins.str
     """The ticket from `StartSsoLogin`. It yields at most one certificate."""
     code: _builtins.str
@@ -399,6 +400,10 @@ class FinishSsoLoginRequest(_message.Message):
     """A DER-encoded PKCS #10 certificate signing request (CSR). The private key stays with the caller."""
     role: _builtins.str
     """The role to log in with. Default: the highest role that the user's groups grant."""
+    tenant: _builtins.str
+    """The tenant to log in to, as `TENANT` or `CLUSTER/TENANT`. Default: none if the user's groups grant a role for
+    clusters, and otherwise the tenant with the highest role.
+    """
     def __init__(
         self,
         *,
@@ -406,10 +411,11 @@ class FinishSsoLoginRequest(_message.Message):
         code: _builtins.str = ...,
         csr: _builtins.bytes = ...,
         role: _builtins.str = ...,
+        tenant: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "csr", b"csr", "role", b"role", "ticket", b"ticket"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "csr", b"csr", "role", b"role", "tenant", b"tenant", "ticket", b"ticket"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

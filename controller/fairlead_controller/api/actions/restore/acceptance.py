@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor
@@ -11,6 +11,7 @@ from fairlead_controller.api.actions.restore.preview import PlannedRestore
 from fairlead_controller.api.actions.restore.secret_keys import store_restore_keys
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, build_not_found_error
 from fairlead_controller.fleet_state.operation_state import store_operations
+from fairlead_controller.fleet_state.tenant_members import revoke_former_members
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.operation import Operation
 from fairlead_controller.model.phased_operation import PhasedOperation
@@ -58,6 +59,7 @@ def store_restore(
             f"{restored.spec.spec.kubernetes} on the restored data."
         )
         mutations.record_event(repositories, at, "revision-accepted", message, cluster.name)
+        accepted = replace(accepted, revoked_users=revoke_former_members(repositories, cluster.name, at))
     if planned.keys is not None:
         store_restore_keys(repositories, cluster.name, planned.keys)
     return accepted

@@ -68,6 +68,7 @@ class Completion:
     code: str = ""
     state: str | None = None
     role: str = ""
+    tenant: str = ""
 
 
 @dataclass(frozen=True)
@@ -121,7 +122,7 @@ class SsoLogins:
             self._tickets.redeem(ticket, now := self._deps.clock.now())
             account = read_account(settings, claims)
             line = replace(line, principal=account.name)
-            grant = require_grant(settings, account, completion.role)
+            grant = require_grant(settings, account, completion.role, completion.tenant)
 
             def log_in(repositories: Repositories) -> T:
                 if repositories.sso_settings.get() != settings:

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from fairlead.api.v1 import sso_pb2 as pb
+from fairlead_controller.api.actions.members import validate_grant
 from fairlead_controller.api.actions.sso.logins import create_provider
-from fairlead_controller.model.cluster_spec import NAME_PATTERN
-from fairlead_controller.model.security.sso import ROLES, GroupMapping, SsoSettings
+from fairlead_controller.model.security.sso import GroupMapping, SsoSettings
 from fairlead_controller.oidc.discovery import is_https_url
 from fairlead_wire.errors import Invalid, Problem, Refused, Unreachable
 from fairlead_wire.security.ca_bundle import normalize_ca_file
@@ -98,11 +98,8 @@ def _validate_mappings(message: pb.SsoSettings) -> Iterator[Problem]:
     for index, mapping in enumerate(message.mappings[:MAX_MAPPINGS]):
         if not _is_short_text(mapping.group):
             yield Problem(f"mappings[{index}].group", f"must have 1 to {MAX_TEXT_LENGTH} printable characters")
-        if mapping.role not in ROLES:
-            yield Problem(f"mappings[{index}].role", f"must be one of {', '.join(ROLES)} (got {mapping.role!r})")
-        for cluster in mapping.clusters[:MAX_CLUSTERS]:
-            if not re.fullmatch(NAME_PATTERN, cluster):
-                yield Problem(f"mappings[{index}].clusters", f"{cluster!r} is not a valid cluster name")
+        for problem in validate_grant(mapping.role, mapping.clusters):
+            yield Problem(f"mappings[{index}].{problem.where}", problem.what)
 
 
 def _validate_secret(request: pb.SetSsoSettingsRequest, previous: SsoSettings | None) -> Iterator[Problem]:

@@ -66,14 +66,15 @@ def read_account(settings: SsoSettings, claims: Mapping[str, Any]) -> SsoAccount
     return SsoAccount(USER_PREFIX + username, f"{settings.issuer} {claims['sub']}", names)
 
 
-def require_grant(settings: SsoSettings, account: SsoAccount, role: str) -> Grant:
+def require_grant(settings: SsoSettings, account: SsoAccount, role: str, tenant: str = "") -> Grant:
     """Return the access that an account's groups grant. Raises `Denied` if they grant no role, or not `role`."""
-    if grant := settings.find_grant(account.groups, role):
+    if grant := settings.find_grant(account.groups, role, tenant):
         return grant
     if highest := settings.find_grant(account.groups):
         raise Denied(
-            f"The groups of {account.name} do not grant the {role} role.",
-            f"Log in without --role to get the {highest.role} role.",
+            f"The groups of {account.name} do not grant {f'the {role} role' if role else 'a role'}"
+            f"{' in that tenant' if tenant else ''}.",
+            f"Log in without --role and --tenant to get the {highest.role} role.",
             reason=Reason.ROLE_TOO_LOW,
         )
     groups = ", ".join(map(repr, sorted(account.groups)))

@@ -140,7 +140,7 @@ def _check_settings(spec: ClusterConfig) -> Iterator[Problem]:
             f"must contain only certificates in PEM format, up to {_MAX_CA_KIB} KiB. Paste the content of the CA's "
             "certificate file, not its path or its private key.",
         )
-    if _COLLIDING_TENANT in spec.tenants:
+    if _COLLIDING_TENANT in spec.tenant_namespaces:
         yield Problem(
             f"spec.tenants.{_COLLIDING_TENANT}",
             f"cannot be used with {_FIELD}, because this tenant could take over the issuer's routes. Choose a "

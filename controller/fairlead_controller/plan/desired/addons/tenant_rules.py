@@ -1,4 +1,4 @@
-"""The RBAC role of tenants, and the admission policies that restrict them in addition to Pod Security."""
+"""The admission policies that restrict tenants in addition to Pod Security."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from fairlead_controller.model.addons import INGRESS, get_enabled_addons
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.plan.desired.addons import metrics
 from fairlead_controller.plan.desired.addons.admission import (
     Validation,
     build_match_constraints,
@@ -19,14 +18,10 @@ from fairlead_controller.plan.desired.addons.released_tenant_messages import REL
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL
 from fairlead_controller.plan.k8s_objects import (
     RBAC,
-    READ_VERBS,
-    WRITE_VERBS,
     Document,
-    build_role,
-    build_rule,
 )
 
-ROLE, ADMINS_BINDING = "fairlead:tenant", "tenant-admins"
+ADMINS_BINDING = "tenant-admins"
 TENANT_LABEL, RUNTIME_LABEL = "fairlead.dev/tenant", "fairlead.dev/runtime"
 """Labels of a tenant's namespace, which the tenant cannot change."""
 TLS_SECRETS_LABEL = "fairlead.dev/tls-secrets"
@@ -34,30 +29,6 @@ TLS_SECRETS_LABEL = "fairlead.dev/tls-secrets"
 DOMAINS_ANNOTATION = "fairlead.dev/domains"
 """An annotation of a tenant's namespace, with a comma-separated list of domains."""
 
-_RBAC_RULES = (
-    build_rule(
-        WRITE_VERBS, "pods services configmaps secrets serviceaccounts persistentvolumeclaims replicationcontrollers"
-    ),
-    build_rule("get create", "pods/exec pods/attach pods/portforward pods/eviction serviceaccounts/token"),
-    build_rule("get patch", "pods/ephemeralcontainers"),
-    build_rule(READ_VERBS, "pods/log events endpoints resourcequotas limitranges namespaces"),
-    build_rule(
-        WRITE_VERBS, "deployments statefulsets daemonsets replicasets deployments/scale statefulsets/scale", "apps"
-    ),
-    build_rule(READ_VERBS, "controllerrevisions", "apps"),
-    build_rule(WRITE_VERBS, "jobs cronjobs", "batch"),
-    build_rule(WRITE_VERBS, "horizontalpodautoscalers", "autoscaling"),
-    build_rule(WRITE_VERBS, "poddisruptionbudgets", "policy"),
-    build_rule(WRITE_VERBS, "leases", "coordination.k8s.io"),
-    build_rule(WRITE_VERBS, "roles rolebindings", RBAC),  # RBAC prevents granting more than one has
-    build_rule(WRITE_VERBS, "ingresses", "networking.k8s.io"),
-    build_rule(WRITE_VERBS, "httproutes grpcroutes", GATEWAY_GROUP),
-    # Read-only, because NetworkPolicies are additive and a new one could undo the isolation.
-    build_rule(READ_VERBS, "networkpolicies", "networking.k8s.io"),
-    build_rule(READ_VERBS, "endpointslices", "discovery.k8s.io"),  # writes could route ingress to other tenants' pods
-    build_rule(READ_VERBS, "events", "events.k8s.io"),
-    build_rule(READ_VERBS, "pods", metrics.GROUP),
-)
 
 _RUNTIME = f"namespaceObject.metadata.labels[?'{RUNTIME_LABEL}'].orValue('')"
 ALLOWED_VOLUME_TYPES = (
@@ -180,7 +151,7 @@ _MEMORY_LIMITS: Validation = (
     "quantity(string(c.?resources.?limits.?memory.orValue('0'))).isGreaterThan(quantity('0')))",
     "a memory limit of 0 means no limit; set a limit above 0, or leave it out for the default",
 )
-_IS_NOT_CLUSTER_ADMIN = (
+IS_NOT_CLUSTER_ADMIN = (
     "!request.userInfo.username.startsWith('system:serviceaccount:kube-system:') && "
     f"!authorizer.group('{RBAC}').resource('clusterrolebindings').check('create').allowed()"
 )
@@ -224,14 +195,15 @@ def has_tls_secret_rule(cluster: Cluster) -> bool:
 
 
 def find_tenants_without_tls_secrets(cluster: Cluster) -> set[str]:
-    """Return the names of the tenants that cannot name a TLS Secret in an Ingress."""
+    """Return the namespaces of the tenants that cannot name a TLS Secret in an Ingress."""
     if not has_tls_secret_rule(cluster):
         return set()
-    return {name for name, tenant in cluster.spec.spec.tenants.items() if not tenant.tls_secrets}
+    spec = cluster.spec.spec
+    return {namespace for namespace, name in spec.tenant_namespaces.items() if not spec.tenants[name].tls_secrets}
 
 
 def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[Document]:
-    """Yield the ClusterRole and admission policies that all tenants share."""
+    """Yield the admission policies that all tenants share."""
     is_strict = edition >= Edition.STRICTER_ADDONS
     new_pods = (*_NEW_PODS, _MEMORY_LIMITS) if is_strict else _NEW_PODS
     ingresses = _INGRESSES if is_strict else _LEGACY_INGRESSES
@@ -242,7 +214,6 @@ def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[
     if edition >= Edition.TENANT_INGRESS_KEYS:
         services = (*services, _SERVICE_REFERENCES)
         routes = (*routes, _MIRRORS)
-    yield build_role(ROLE, *_RBAC_RULES)
     for name, constraints, validations in (
         (
             "fairlead-tenant-new-pods",
@@ -286,11 +257,11 @@ def _build_access_policies() -> Iterator[Document]:
     """Yield the policies that keep a tenant admin from creating access that outlasts their entry in `admins`."""
     bindings = build_match_constraints("rolebindings", RBAC, label=TENANT_LABEL)
     yield from build_validating_policy(
-        "fairlead-tenant-role-bindings", bindings, *_ROLE_BINDINGS, when=_IS_NOT_CLUSTER_ADMIN
+        "fairlead-tenant-role-bindings", bindings, *_ROLE_BINDINGS, when=IS_NOT_CLUSTER_ADMIN
     )
     tokens = build_match_constraints("serviceaccounts/token", operations="CREATE", label=TENANT_LABEL)
     yield from build_validating_policy(
-        "fairlead-tenant-tokens", tokens, _TOKENS, when=f"{_IS_NOT_KUBELET} && {_IS_NOT_CLUSTER_ADMIN}"
+        "fairlead-tenant-tokens", tokens, _TOKENS, when=f"{_IS_NOT_KUBELET} && {IS_NOT_CLUSTER_ADMIN}"
     )
     secrets = build_match_constraints("secrets", operations="CREATE", label=TENANT_LABEL)
-    yield from build_validating_policy("fairlead-tenant-secrets", secrets, _SECRETS, when=_IS_NOT_CLUSTER_ADMIN)
+    yield from build_validating_policy("fairlead-tenant-secrets", secrets, _SECRETS, when=IS_NOT_CLUSTER_ADMIN)

@@ -19,7 +19,7 @@ from fairlead_controller.plan.addresses import (
     PRIVATE_NETWORKS,
 )
 from fairlead_controller.plan.desired import certificates
-from fairlead_controller.plan.desired.addons import tenant_ingress_keys, tenant_rules, traefik_config
+from fairlead_controller.plan.desired.addons import tenant_access, tenant_ingress_keys, tenant_rules, traefik_config
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.addons.workload import build_namespace
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
@@ -28,10 +28,9 @@ from fairlead_controller.plan.k8s_objects import (
     RBAC,
     Document,
     add_annotations,
-    build_binding,
     build_document,
-    build_subject,
 )
+from fairlead_controller.plan.tenant_quotas import check_quota_parts, list_namespace_settings
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.prune_rules import PRUNE
 
@@ -66,47 +65,55 @@ _CONTAINER_LIMIT_RANGE = {"type": "Container", "defaultRequest": DEFAULT_REQUEST
 MAX_USER_LENGTH = 64
 """The limit of a certificate's common name."""
 MAX_TENANTS = 500
+MAX_NAMESPACE_LENGTH = 63
+_RESERVED_PREFIXES = ("kube-", "fairlead-")
 MAX_DOMAIN_LENGTH = 253
 
 
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
     """Yield the Kubernetes objects of all tenants."""
     edition = cluster.cluster.edition
-    retained = [*tenant_rules.build(edition, restricts_tls_secrets=tenant_rules.has_tls_secret_rule(cluster.cluster))]
+    spec = cluster.spec.spec
+    owners = spec.tenant_namespaces
+    retained = [
+        *tenant_access.build_roles(spec, edition),
+        *tenant_rules.build(edition, restricts_tls_secrets=tenant_rules.has_tls_secret_rule(cluster.cluster)),
+    ]
     if edition >= Edition.TENANT_INGRESS_KEYS:
-        retained += tenant_ingress_keys.build(cluster.spec.spec.tenants)
+        retained += tenant_ingress_keys.build(owners)
     cluster_networks = _list_cluster_networks(cluster, nodes)
     internet = [*_build_internet_blocks(cluster, nodes, cluster_networks)]
-    for name, tenant in cluster.spec.spec.tenants.items():
-        admins = (build_subject(certificates.get_tenant_user_name(name, admin)) for admin in tenant.admins)
-        yield build_binding(f"{name}/{tenant_rules.ADMINS_BINDING}", tenant_rules.ROLE, *admins)
+    site_rules = [*_build_site_rules(cluster, nodes)]
+    yield from tenant_access.build_class_binding(spec, edition)
+    for namespace, tenant in list_namespace_settings(spec).items():
+        yield from tenant_access.build_bindings(namespace, owners[namespace], tenant, edition)
         retained += (
-            _build_namespace(name, tenant),
+            _build_namespace(namespace, owners[namespace], tenant),
             build_document(
                 "v1",
                 "ResourceQuota",
-                f"{name}/tenant",
+                f"{namespace}/tenant",
                 spec={"hard": _build_resource_quota(tenant) | _build_object_count_quota(tenant, edition)},
             ),
-            build_document("v1", "LimitRange", f"{name}/tenant", spec={"limits": [_CONTAINER_LIMIT_RANGE]}),
+            build_document("v1", "LimitRange", f"{namespace}/tenant", spec={"limits": [_CONTAINER_LIMIT_RANGE]}),
             build_document(
                 "networking.k8s.io/v1",
                 "NetworkPolicy",
-                f"{name}/tenant",
-                spec=_build_network_policy(cluster, tenant, cluster_networks, internet),
+                f"{namespace}/{tenant_access.ISOLATION_POLICY}",
+                spec=_build_network_policy(cluster, tenant, cluster_networks, internet, site_rules),
             ),
         )
     yield from (add_annotations(document, {PRUNE: "false"}) for document in retained)
 
 
-def _build_namespace(name: str, tenant: Tenant) -> Document:
+def _build_namespace(namespace: str, name: str, tenant: Tenant) -> Document:
     labels = {
         tenant_rules.TENANT_LABEL: name,
         **({tenant_rules.RUNTIME_LABEL: tenant.runtime} if tenant.runtime else {}),
         **({tenant_rules.TLS_SECRETS_LABEL: "true"} if tenant.tls_secrets else {}),
     }
     return add_annotations(
-        build_namespace(name, labels=labels), {tenant_rules.DOMAINS_ANNOTATION: ",".join(tenant.domains)}
+        build_namespace(namespace, labels=labels), {tenant_rules.DOMAINS_ANNOTATION: ",".join(tenant.domains)}
     )
 
 
@@ -175,8 +182,28 @@ def _build_internet_blocks(
         yield from _build_ip_block(GLOBAL_UNICAST, (*TUNNEL_NETWORKS, *subnets, *cluster_networks))
 
 
+def _build_site_rules(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
+    """Yield the egress rule for the ingress ports of the nodes, to which the cluster's public hostnames resolve."""
+    if cluster.cluster.edition < Edition.TENANT_MEMBERS or not addons.has_ingress_host_ports(cluster.spec.spec):
+        return
+    spec = cluster.spec.spec
+    hosts = [spec.control_plane.address, *(item for node in nodes for item in (node.address, *node.facts.addresses))]
+    networks: list[Cidr] = [ip_network(address) for address in hosts if address]
+    if spec.network.is_dual_stack:
+        networks += (IPv6Network(address.ip) for address in _list_ipv6_addresses(nodes))
+    if networks:  # A rule without peers would allow every address.
+        yield {
+            "to": [{"ipBlock": {"cidr": str(network)}} for network in _collapse_networks(networks)],
+            "ports": [{"port": port, "protocol": "TCP"} for port in (80, 443)],
+        }
+
+
 def _build_network_policy(
-    cluster: ClusterContext, tenant: Tenant, cluster_networks: Sequence[Cidr], internet: Sequence[Document]
+    cluster: ClusterContext,
+    tenant: Tenant,
+    cluster_networks: Sequence[Cidr],
+    internet: Sequence[Document],
+    site_rules: Sequence[Document],
 ) -> Document:
     """Build the NetworkPolicy spec that isolates a tenant. Only a tenant with LoadBalancers accepts non-pod clients."""
     trusted_peers = [{"podSelector": {}}, _select_namespace(traefik_config.NAMESPACE)]
@@ -190,11 +217,12 @@ def _build_network_policy(
     return {
         "podSelector": {},
         "policyTypes": ["Ingress", "Egress"],
-        "ingress": [{"from": [*trusted_peers, *clients]}],
+        "ingress": [{"from": [*trusted_peers, *map(_select_namespace, cluster.spec.spec.tenant_operators), *clients]}],
         "egress": [
             {"to": [*trusted_peers, *internet, *granted]},
             {"to": [dns], "ports": [{"port": port["port"], "protocol": port["protocol"]} for port in DNS_PORTS]},
             {"to": apiservers, "ports": [{"port": ports.APISERVER, "protocol": "TCP"}]},
+            *site_rules,
         ],
     }
 
@@ -243,10 +271,10 @@ def _check_required_addons(spec: ClusterConfig) -> Iterator[Problem]:
 
 def _check_tenants(spec: ClusterConfig) -> Iterator[Problem]:
     """Yield a problem for too many tenants, a reserved tenant name, an unusable `reach`, or a long admin name."""
-    if len(spec.tenants) > MAX_TENANTS:
-        yield Problem("spec.tenants", f"has {len(spec.tenants)} tenants. A cluster can have at most {MAX_TENANTS}.")
+    if (count := len(spec.tenant_namespaces)) > MAX_TENANTS:
+        yield Problem("spec.tenants", f"has {count} namespaces. A cluster's tenants can have at most {MAX_TENANTS}.")
     for name, tenant in spec.tenants.items():
-        if name == "default" or name.startswith(("kube-", "fairlead-")):
+        if name == "default" or name.startswith(_RESERVED_PREFIXES):
             yield Problem(
                 f"spec.tenants.{name}",
                 "is a reserved namespace name (default, kube-* or fairlead-*). Choose a different tenant name.",
@@ -261,6 +289,19 @@ def _check_tenants(spec: ClusterConfig) -> Iterator[Problem]:
                     f"name or the tenant name by {excess} characters."
                 )
                 yield Problem(f"spec.tenants.{name}.admins.{index}", message)
+
+
+def _check_namespaces(spec: ClusterConfig) -> Iterator[Problem]:
+    """Yield a problem for each additional namespace whose name is too long, reserved or used twice."""
+    owners = {name: name for name in spec.tenants}
+    for name, tenant in spec.tenants.items():
+        for suffix in tenant.namespaces:
+            namespace = f"{name}-{suffix}"
+            where = f"spec.tenants.{name}.namespaces.{suffix}"
+            if len(namespace) > MAX_NAMESPACE_LENGTH or namespace.startswith(_RESERVED_PREFIXES):
+                yield Problem(where, f"{namespace} is reserved, or has over 63 characters. Choose a different name.")
+            elif (owner := owners.setdefault(namespace, name)) != name:
+                yield Problem(where, f"namespace {namespace} belongs to tenant {owner}. Choose a different name.")
 
 
 def _check_tenant_domains(spec: ClusterConfig) -> Iterator[Problem]:
@@ -281,5 +322,12 @@ DEFINITION = AddonDefinition(
     name=addons.TENANTS,
     build=build,
     size_rules=(_check_domain_lengths,),
-    rules=(_check_required_addons, _check_tenants, _check_tenant_domains),
+    rules=(
+        _check_required_addons,
+        _check_tenants,
+        _check_namespaces,
+        check_quota_parts,
+        _check_tenant_domains,
+        tenant_access.check_operators,
+    ),
 )

@@ -1,0 +1,58 @@
+"""Divides a tenant's quota among its namespaces, because a ResourceQuota covers only one namespace."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fairlead_controller.model.cluster_spec import ClusterConfig, Tenant
+from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_wire.errors import Problem
+
+_UNITS = {"cpu": "m", "memory": "Mi", "storage": "Mi", "pods": ""}
+"""The unit in which each quota is divided."""
+
+
+def list_namespace_settings(spec: ClusterConfig) -> dict[str, Tenant]:
+    """Return each tenant namespace with its tenant's settings, in which the quota is only that namespace's part."""
+    return {
+        namespace: settings
+        for name, tenant in spec.tenants.items()
+        for namespace, settings in divide_quota(name, tenant).items()
+    }
+
+
+def divide_quota(name: str, tenant: Tenant) -> dict[str, Tenant]:
+    """Return the settings of one tenant's namespaces. The first has the remaining quota, and all LoadBalancers."""
+    if not tenant.namespaces:
+        return {name: tenant}
+    parts = {key: _divide(tenant, key) for key in _UNITS}
+    settings = {}
+    for index, namespace in enumerate((name, *(f"{name}-{suffix}" for suffix in tenant.namespaces))):
+        quota = {key: f"{parts[key][index]}{unit}" if unit else parts[key][index] for key, unit in _UNITS.items()}
+        load_balancers = 0 if index else tenant.load_balancers
+        settings[namespace] = tenant.model_copy(update={**quota, "load_balancers": load_balancers, "namespaces": {}})
+    return settings
+
+
+def check_quota_parts(spec: ClusterConfig) -> Iterator[Problem]:
+    """Yield a problem for each quota that a tenant's additional namespaces exceed."""
+    for name, tenant in spec.tenants.items():
+        for key in _UNITS if tenant.namespaces else ():
+            if _divide(tenant, key)[0] < 0:
+                yield Problem(
+                    f"spec.tenants.{name}.namespaces",
+                    f"together have more than the tenant's `{key}` of {getattr(tenant, key)}. Lower their `{key}`, or "
+                    "raise the tenant's.",
+                )
+
+
+def _divide(tenant: Tenant, key: str) -> list[int]:
+    """Return the remainder of a quota, and then the part of each additional namespace."""
+
+    def count_units(quantity: str | int) -> int:
+        return int(parse_quantity(str(quantity)) / parse_quantity(f"1{_UNITS[key]}"))
+
+    total = count_units(getattr(tenant, key))
+    requested = (getattr(quota, key) for quota in tenant.namespaces.values())
+    parts = [total // (len(tenant.namespaces) + 1) if value is None else count_units(value) for value in requested]
+    return [total - sum(parts), *parts]
