@@ -28,7 +28,7 @@ from fairlead_cli.install.bundle_source import BundleSource, open_bundle_option
 from fairlead_cli.install.facts import inspect_servers
 from fairlead_cli.install.hosts import connect_hosts
 from fairlead_cli.install.image_needs import add_supply_steps, connect_controller
-from fairlead_cli.install.images import choose_images, create_reporter
+from fairlead_cli.install.images import choose_images, create_reporter, list_outdated
 from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.lookup import get_cluster, list_nodes
@@ -158,6 +158,8 @@ def _add_bundle_step(plan: Plan, order: ImageOrder, source: BundleSource, access
         if isinstance(source.location, Path):  # a download has its own checksum
             open_verified_bundle(source.location, "", create_reporter(report))
         entries = [offered[key] for key in sorted(wanted)]
+        outdated = list_outdated(entries, access)  # Another cluster may run a newer build of the same tag.
+        entries = [entry for entry in entries if entry not in outdated]
         access.run(lambda client: import_images(client, bundle, entries, create_reporter(report)))
         return "imported"
 

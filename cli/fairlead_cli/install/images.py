@@ -213,7 +213,7 @@ class ImageSupply:
         if self.bundle:
             bundle = self.bundle.open(create_reporter(report))
             entries = [entry for entry in bundle.document.images if entry.name in self.names]
-            outdated = _list_outdated(entries, access)
+            outdated = list_outdated(entries, access)
             entries = [entry for entry in entries if entry not in outdated]
             access.run(lambda client: import_images(client, bundle, entries, create_reporter(report)))
             if outdated:
@@ -262,7 +262,7 @@ def choose_images(
     return ImageSupply(server, bundle, chosen, source, is_default_release=not release)
 
 
-def _list_outdated(entries: Sequence[ImageEntry], access: FleetAccess) -> list[ImageEntry]:
+def list_outdated(entries: Sequence[ImageEntry], access: FleetAccess) -> list[ImageEntry]:
     """Return the images that would replace a stored tag, although the fleet runs it with newer Debian packages."""
     stored = {(image.reference, image.platform): image.image_id for image in access.run(list_fleet_images).images}
     replacing = [

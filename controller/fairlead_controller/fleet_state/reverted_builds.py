@@ -38,6 +38,17 @@ def list_recorded_tags(repositories: Repositories, cluster: str) -> set[str]:
     return {normalize_reference(reference) for revision in history for reference in revision.image_pins}
 
 
+def list_updated_tags(repositories: Repositories, cluster: str) -> set[str]:
+    """Return the full references of the tags that a cluster got from an update, and not from a spec change."""
+    tags = set()
+    for revision, previous in pairwise(repositories.clusters.list_revisions(cluster)):
+        added = revision.image_pins.keys() - previous.image_pins.keys()
+        is_patch = get_minor_version(revision.kubernetes) == get_minor_version(previous.kubernetes)
+        if added and is_patch and _is_update(repositories, cluster, revision.number):
+            tags.update(map(normalize_reference, added))
+    return tags
+
+
 def _list_reverted_tags(
     repositories: Repositories, cluster: Cluster, rebuilt: Mapping[str, PlatformImages]
 ) -> list[str]:

@@ -157,6 +157,19 @@ def test_a_reverted_patch_does_not_replace_a_missing_pin(beside, fairlead: Run, 
     assert (f":v{pinned}" in plan, f":v{patch}" in plan) == (True, False)
 
 
+def test_the_undo_of_a_spec_change_does_not_keep_its_patch_out(
+    beside, fairlead: Run, cluster: str, spec: Path, monkeypatch
+) -> None:
+    program = versions.PROGRAMS["coredns"]
+    pinned, patch = (f"{versions.get_series(program.version)}.{number}" for number in (80, 90))
+    import_image(beside, versions.format_image("coredns", {"coredns": patch}), "1")
+    monkeypatch.setitem(versions.PROGRAMS, "coredns", replace(program, version=pinned))
+    spec.write_text(f"{spec.read_text()}  upgrades: {{drain: false}}\n")
+    assert fairlead(*APPLY).code == 0
+    assert fairlead("rollout", "undo", cluster, "--yes").code == 0
+    assert f":v{patch}" in json.dumps(read_json(fairlead, *PLAN))
+
+
 def test_a_later_import_replaces_a_reverted_build(beside, fairlead: Run, reverted: str) -> None:
     for build in ("3", "2"):
         new = import_image(beside, API_PROXY, build)

@@ -115,24 +115,6 @@ def test_a_patch_from_after_the_backup_is_not_downgraded() -> None:
     assert choose_release("v1.37.2", backup.cluster, (), running=reported) == patched
 
 
-def test_a_rebuild_from_after_the_backup_is_not_reverted_silently() -> None:
-    def pin_kubelet(world, digit):
-        pins = {"fairlead/kubelet:v1.37.2": {"linux/amd64": "sha256:" + digit * 64}}
-        world.cluster = replace(world.cluster, revision=world.cluster.revision + 1, image_pins=pins)
-        world.run()
-
-    running = create_world(1, 1)
-    pin_kubelet(running, "1")
-    backup = deepcopy(running)
-    pin_kubelet(running, "2")
-
-    evidence = collect_evidence(backup, running, ["lab-1"])
-    recovered = recover_fleet(evidence)
-    world = adopt(backup, running, evidence, recovered)
-    [line] = list_removals(world.snapshot(), evidence.ahead, recovered.witnesses)
-    assert "kubelet" in line
-
-
 def test_a_kubernetes_patch_from_after_the_backup_is_not_downgraded() -> None:
     running = create_world(2, 1)
     backup = deepcopy(running)

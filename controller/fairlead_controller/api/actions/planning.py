@@ -18,7 +18,7 @@ from fairlead_controller.api.actions.encryption_changes import preview_encryptio
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.fleet_state.activities import check_effects
-from fairlead_controller.fleet_state.reverted_builds import list_recorded_tags, read_held_pins
+from fairlead_controller.fleet_state.reverted_builds import list_updated_tags, read_held_pins
 from fairlead_controller.model.addons import get_enabled_addons, has_always_pull_images
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterState, ImagePins
@@ -329,8 +329,8 @@ async def _choose_image_pins(deps: ApiDependencies, source: SpecSource, newest: 
     release = choose_release(version, newest, images.expected.tags, source.versions, running)
     if newest is not None and release != choose_release(version, newest, (), source.versions, running):
         # An imported patch replaces a missing one, but it must not be a patch that the cluster has reverted.
-        recorded = await deps.store.read(partial(list_recorded_tags, cluster=newest.name))
-        release = choose_release(version, newest, images.expected.tags.keys() - recorded, source.versions, running)
+        updated = await deps.store.read(partial(list_updated_tags, cluster=newest.name))
+        release = choose_release(version, newest, images.expected.tags.keys() - updated, source.versions, running)
     is_update = _is_patch_update(source, newest)
     has_pinned_builds = (
         newest is not None and newest.edition >= Edition.PUBLIC_SERVERS and any(newest.image_pins.values())

@@ -10,12 +10,12 @@ from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import NodeRecovery, NodeRole
-from fairlead_controller.plan.catalog import DEBIAN_BASED_IMAGES, VERSIONED_COMPONENTS
+from fairlead_controller.plan.catalog import VERSIONED_COMPONENTS
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_controller.plan.rollout.required_images import list_required_images
-from fairlead_wire.images.build_tags import has_build_tag, strip_build_tag
+from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.versions import find_newest_patch, read_image_versions
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.actions import ActionKind
@@ -78,21 +78,11 @@ def _list_downgrades(node_diff: NodeDiff) -> Iterator[str]:
         if name in desired and find_newest_patch(desired[name], [version]) != desired[name]:
             yield f"downgrade {name} from {version} to {desired[name]}"
     for task in node_diff.current.tasks:
-        if (replacement := node_diff.desired.find_task(task.component)) is None:
-            continue
-        if task.component in DEBIAN_BASED_IMAGES and _is_other_build(task.image, replacement.image):
-            yield f"replace {task.component} with an earlier build (`fairlead update --rebuild` restores its fixes)"
-        if task.component in VERSIONED_COMPONENTS:
+        if task.component in VERSIONED_COMPONENTS and (replacement := node_diff.desired.find_task(task.component)):
             running = _get_kubernetes_version(task.image)
             planned = _get_kubernetes_version(replacement.image)
             if find_newest_patch(planned, [running]) != planned:
                 yield f"downgrade Kubernetes from {running} to {planned}"
-
-
-def _is_other_build(running: str, planned: str) -> bool:
-    """Return whether two references are different builds of one tag. Debian's security updates change no tag."""
-    has_same_tag = strip_build_tag(running) == strip_build_tag(planned)
-    return has_same_tag and running != planned and has_build_tag(running) and has_build_tag(planned)
 
 
 def _get_kubernetes_version(image: str) -> str:
