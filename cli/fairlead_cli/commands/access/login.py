@@ -81,7 +81,7 @@ def login(
     ] = None,
     tenant: Annotated[
         str,
-        typer.Option("--tenant", metavar="TENANT", help="Tenant of the single sign-on session, if you have several."),
+        typer.Option("--tenant", metavar="TENANT", help="Tenant of the single sign-on session."),
     ] = "",
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:

@@ -25,6 +25,10 @@ class GroupMapping:
         """The CLUSTER/TENANT of a tenant role, or "" for any other role."""
         return self.clusters[0] if self.role.startswith("tenant-") else ""
 
+    def is_for_tenant(self, name: str) -> bool:
+        """Return whether this is a role in the tenant TENANT or CLUSTER/TENANT, or in any tenant for an empty name."""
+        return bool(self.tenant) and name in ("", self.tenant, self.tenant.partition("/")[2])
+
     def includes(self, other: GroupMapping) -> bool:
         """Return whether this mapping grants the same group at least everything that `other` grants."""
         has_clusters = not self.clusters or (bool(other.clusters) and set(other.clusters) <= set(self.clusters))
@@ -66,9 +70,7 @@ class SsoSettings:
         """
         matches = [mapping for mapping in self.mappings if mapping.group in groups]
         if tenant or role.startswith("tenant-"):
-            matches = [
-                item for item in matches if item.tenant and tenant in ("", item.tenant, *item.tenant.split("/")[1:])
-            ]
+            matches = [mapping for mapping in matches if mapping.is_for_tenant(tenant)]
         chosen = max(matches, key=lambda mapping: ROLES.index(mapping.role), default=None)
         matches = [mapping for mapping in matches if chosen and mapping.tenant == chosen.tenant]
         role = role or max((mapping.role for mapping in matches), key=ROLES.index, default=ROLES[0])
