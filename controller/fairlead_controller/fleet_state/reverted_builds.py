@@ -40,7 +40,7 @@ def list_recorded_tags(repositories: Repositories, cluster: str) -> set[str]:
 
 def list_updated_tags(repositories: Repositories, cluster: str) -> set[str]:
     """Return the full references of the tags that a cluster got from an update, and not from a spec change."""
-    tags = set()
+    tags: set[str] = set()
     for revision, previous in pairwise(repositories.clusters.list_revisions(cluster)):
         added = revision.image_pins.keys() - previous.image_pins.keys()
         is_patch = get_minor_version(revision.kubernetes) == get_minor_version(previous.kubernetes)
