@@ -60,6 +60,11 @@ def admit_applicant(repositories: Repositories, applicant: Applicant, now: float
     if pending is not None and pending.token_id == token.id:
         return _poll_approval(repositories, token, applicant, pending, now)
     _check_token(token, now)
+    if token.pool and sum(node.token_id == token.id for node in repositories.nodes.all()) >= token.count:
+        raise Refused(
+            f"Join token {token.id} has reached its limit of {token.count} nodes.",
+            "Run `fairlead node forget NAME` for a deleted server, or create a token with a higher --count.",
+        )
     check_hostname(applicant.facts.hostname)
     _check_name_is_free(repositories, token, applicant.facts)
     return (

@@ -105,7 +105,8 @@ class TagStore:
 
     def link_until(self, repository: str, digest: str, until: float) -> None:
         """Let a repository serve a blob that no tag needs. The link's modification time is its expiry."""
-        write_link(self._layout.get_layer_link(repository, digest), digest, until)
+        link = self._layout.get_layer_link(repository, digest)
+        write_link(link, digest, max(until, link.stat().st_mtime) if link.exists() else until)
 
     def remove(self, name: ImageName) -> None:
         """Delete a tag on purpose, so that it is not recovered."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from fairlead_controller.model.labels import AUTOSCALED_LABEL
 from fairlead_wire.protocol.endpoints import Endpoint, remove_duplicates
 from fairlead_wire.util.hosts import split_address
 
@@ -146,6 +147,11 @@ class TokenRecord:
     approve: bool = False
 
     @property
+    def pool(self) -> str:
+        """The pool of an autoscaler's token, or "". For such a token, `count` limits the nodes at any one time."""
+        return dict(self.labels).get(AUTOSCALED_LABEL, "")
+
+    @property
     def is_used_up(self) -> bool:
-        """Whether the maximum number of servers has joined with this token."""
-        return self.joined >= self.count
+        """Whether no more servers can ever join with this token."""
+        return not self.pool and self.joined >= self.count

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 
+AUTOSCALED_LABEL = "fairlead.dev/autoscaled"
+"""The fleet label of a pool's join token and of its nodes, with the pool's name. Such a node can be forgotten."""
+
 _SEGMENT = r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?"
 _KEY = re.compile(rf"([a-z0-9]([a-z0-9.-]{{0,251}}[a-z0-9])?/)?{_SEGMENT}")
 _VALUE = re.compile(rf"({_SEGMENT})?")

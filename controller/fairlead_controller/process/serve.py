@@ -19,6 +19,7 @@ from functools import partial
 
 import structlog
 
+from fairlead_controller.api.actions.autoscaled_nodes import AutoscaledNodes
 from fairlead_controller.api.actions.join_checks import JoinChecker
 from fairlead_controller.api.actions.reboot.window import RebootWindows
 from fairlead_controller.concurrency.background import BackgroundTasks
@@ -216,6 +217,7 @@ async def _run_leader(
         )
         tasks.supervise("delete the Nodes of forgotten nodes", node_cleanup)
         tasks.supervise("check the nodes that join automatically", JoinChecker(subsystems.deps).run)
+        tasks.supervise("forget vanished autoscaled nodes", AutoscaledNodes(subsystems.deps).run)
         tasks.supervise("run the reboot windows", RebootWindows(subsystems.deps).run)
         tasks.supervise("summarize the applications", subsystems.deps.applications.run)
         tasks.supervise("periodic maintenance", partial(run_maintenance_forever, store, store, clock))

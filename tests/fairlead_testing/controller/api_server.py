@@ -241,9 +241,9 @@ class ThreadedServer:
         """Make the agent echo relayed data in upper case until the server stops."""
         self.do(self._stack.enter_async_context(run_uppercase_relay_agent(agent)))
 
-    def context(self, name: str, role: Role) -> contexts.Context:
+    def context(self, name: str, role: Role, user: str = "anna", **options: Any) -> contexts.Context:
         """Save a CLI context for a user with the given role."""
-        identity = self.server.authority.issue_user("anna", role)
+        identity = self.server.authority.issue_user(user, role, **options)
         cli_context = contexts.Context(
             name,
             self.server.fleet_endpoint,

@@ -18,7 +18,7 @@ from fairlead_testing.controller.api_server import add_ready_node, open_user_cha
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
-from fairlead_wire.security.identity import Role
+from fairlead_wire.security.identity import USER_ROLES, Role
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -92,8 +92,9 @@ async def _issue_credentials(server: FleetServer, role: Role) -> Credentials:
     return add_ready_node(server, "n1")[1] if role is Role.AGENT else server.authority.issue_user("anna", role)
 
 
-@pytest.mark.parametrize("role", list(Role))
+@pytest.mark.parametrize("role", [*USER_ROLES, Role.AGENT])
 async def test_each_method_allows_only_its_roles(server: FleetServer, role: Role) -> None:
+    """test_tenant_members.py covers the tenant roles, which need a cluster."""
     async with open_channel(server.fleet_endpoint, await _issue_credentials(server, role)) as channel:
         for method, roles in sorted(ROLES.items()):
             code = await call_for_status(channel, method, role in roles)

@@ -38,6 +38,7 @@ from fairlead.api.v1 import (
     rollbacks_pb2,
     snapshots_pb2,
     sso_pb2,
+    tenants_pb2,
     volumes_pb2,
     web_pb2,
 )
@@ -55,6 +56,7 @@ FILES: tuple[Any, ...] = (
     backups_pb2,
     people_pb2,
     sso_pb2,
+    tenants_pb2,
     volumes_pb2,
     web_pb2,
     certificates_pb2,
@@ -87,10 +89,16 @@ READ_PREFIXES = ("Explain", "Get", "List", "Watch")
 # Operators may make these changes because a single call reverts each one.
 OPERATOR_WRITES = {"CordonNode", "UncordonNode", "DrainNode", "PauseRollout", "ResumeRollout"}
 OPERATOR_WRITES |= {"TestDestinations", "CreateSilence", "DeleteSilence"}
-OPERATOR_READS = {"ValidateCluster", "PlanCluster", "CheckNodes", "PreviewDrain", "FindMissingImages"}
+PLANNER_READS = {"ValidateCluster", "PlanCluster", "FindMissingImages"}
+OPERATOR_READS = {*PLANNER_READS, "CheckNodes", "PreviewDrain"}
 # Uploaded blobs are not visible until PutFleetImage, which records an event.
 UPLOAD_METHODS = {"FindMissingBlobs", "UploadBlob", "VerifyFleetImage"}
 SELF_SERVICE_METHODS = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay", "IssueCredential"}
+MEMBER_METHODS = SELF_SERVICE_METHODS | {"GetCaBundle", "ReissueCertificate", "GetWeb", "ListWebSessions"}
+MEMBER_METHODS |= {"ListTenants", "GetTenantUsage", "ListVolumes", "WatchVolumeOperations", "ListFleetImages"}
+DEVELOPER_METHODS = MEMBER_METHODS | {"BackUpVolumes", "RestoreVolume", "ConfirmVolume", "UndoVolume"}
+DEVELOPER_METHODS |= {"FindMissingBlobs", "UploadBlob", "PutFleetImage", "DeleteFleetImage"}
+TENANT_ADMIN_METHODS = DEVELOPER_METHODS | {"InvitePerson", "CreateCredential", "ListPeople", "RevokePerson"}
 ADMIN_READS = {"ListPeople", "ListAudit", "WatchAudit", "VerifyAudit", "GetSsoSettings", "FindKeyDependents"}
 ENROLLMENT_METHODS = {"AcceptInvitation", "StartSsoLogin", "FinishSsoLogin"}
 DOCKER_READS = ("/InspectDocker", "/ReadLogs", "/WaitContainer")
@@ -116,6 +124,10 @@ def test_each_role_may_call_expected_methods(method: str) -> None:
     assert (Role.OPERATOR in ROLES[method]) == (
         viewer_allowed or name in OPERATOR_READS | OPERATOR_WRITES | {"ListTokens", "GetHookLogs"}
     )
+    assert (Role.PLANNER in ROLES[method]) == (viewer_allowed or name in PLANNER_READS)
+    assert (Role.TENANT_READ_ONLY in ROLES[method]) == (name in MEMBER_METHODS)
+    assert (Role.TENANT_DEVELOPER in ROLES[method]) == (name in DEVELOPER_METHODS)
+    assert (Role.TENANT_ADMIN in ROLES[method]) == (name in TENANT_ADMIN_METHODS)
     assert (Role.ADMIN in ROLES[method]) == (name not in ENROLLMENT_METHODS)
     assert Role.AGENT not in ROLES[method]
 
@@ -161,9 +173,9 @@ def test_permissions_page_matches_role_table() -> None:
     """Set UPDATE_GOLDEN=1 to regenerate the table."""
     page, header = (
         ROOT / "docs/reference/permissions.md",
-        "| Method | viewer | operator | admin | agent | Cluster-scoped users | Audited |\n",
+        f"| Method | {' | '.join(Role)} | Cluster-scoped users | Audited |\n",
     )
-    rows = ["|---|---|---|---|---|---|---|\n"]
+    rows = [f"|{'---|' * (len(Role) + 3)}\n"]
     for method, rule in RULES.items():
         name = method[1:].removeprefix("fairlead.api.v1.")
         roles = " | ".join("yes" if role in rule.roles else "-" for role in Role)

@@ -79,6 +79,7 @@ app = create_group_app("token", "Manage join tokens.")
         "fairlead token create --cluster lab --count 12  # one join command for 12 servers",
         "fairlead token create --cluster lab --count 40 --label 'rack=1 if name=r1-*' --label 'size=big if cpus>=16'",
         "fairlead token create --cluster lab --count 40 --ttl 7d --approve  # each server requires approval",
+        "fairlead token create --cluster lab --pool batch --count 20 --ttl 365d  # for an autoscaler",
         "fairlead token create --cluster lab --ttl 10m -o json | jq -r .command",
     )
 )
@@ -89,6 +90,15 @@ def create(
     ttl: TtlOption = "1h",
     count: CountOption = 1,
     approve: ApproveOption = False,
+    pool: Annotated[
+        str,
+        typer.Option(
+            "--pool",
+            metavar="POOL",
+            help="Create a token for an autoscaler's user data. --ttl can then be up to 730d, and --count limits the "
+            "pool's nodes at any one time. Fairlead forgets these nodes after their servers are deleted.",
+        ),
+    ] = "",
     long: Annotated[
         bool, typer.Option("--long", help="Print the full join command, which needs no curl and accepts agent options.")
     ] = False,
@@ -104,7 +114,7 @@ def create(
     name=rack1-*), architecture, cpus and memory. If several labels have the same key, the first matching condition
     wins, and a plain KEY=VALUE is the fallback.
     """
-    response = request_join_token(context, cluster, label or [], ttl, count, approve)
+    response = request_join_token(context, cluster, label or [], ttl, count, approve, pool)
     data = {
         "id": get_short_name(response.token.name),
         "token": response.secret,
@@ -145,7 +155,7 @@ def revoke(
 
 
 def request_join_token(
-    context: typer.Context, cluster: str, label: list[str], ttl: str, count: int, approve: bool
+    context: typer.Context, cluster: str, label: list[str], ttl: str, count: int, approve: bool, pool: str = ""
 ) -> nodes_pb2.CreateTokenResponse:
     """Create a join token and return it with the command that uses it.
 
@@ -159,6 +169,7 @@ def request_join_token(
         count=count,
         label_rules=rules,
         approve=approve,
+        pool=pool,
     )
 
     async def create_and_verify(client: Client) -> nodes_pb2.CreateTokenResponse:
@@ -175,6 +186,9 @@ def request_join_token(
                 "The controller is too old to support --approve or --label 'KEY=VALUE if CONDITION'.",
                 "Upgrade the controller, or omit --approve and use only --label KEY=VALUE.",
             )
+        if response.token.pool != pool:
+            await client.call(client.tokens.RevokeToken, nodes_pb2.RevokeTokenRequest(name=response.token.name))
+            raise Refused("The controller is too old to support --pool.", "Upgrade the controller.")
         return response
 
     return run_with_client(context, create_and_verify)
@@ -185,6 +199,8 @@ def format_join_instructions(response: nodes_pb2.CreateTokenResponse, now: float
     count = response.token.count
     short_command = "" if long else response.short_command
     usage = f"can be used by {count} servers, once each" if count > 1 else "can be used once"
+    if response.token.pool:
+        usage = f"keeps up to {count} {'node' if count == 1 else 'nodes'} in pool {response.token.pool} at a time"
     remaining = format_duration(to_epoch_seconds(response.token.expire_time) - now)
     image_advice = get_image_advice(response)
     subcommand = "pending" if response.token.approve else "ls"

@@ -54,7 +54,9 @@ def read_image_use(repositories: Repositories) -> ImageUse:
                 retained |= _list_revision_tags(revision)
         for release in filter(catalog.is_supported, {record.kubernetes_version for record in snapshots}):
             retained |= list_kubernetes_release_tags(catalog.get_kubernetes_release(release))
-    return ImageUse(current, retained, recorded)
+    # Expired tokens are deleted with the old history.
+    token_times = [token.created_at for token in repositories.tokens.all() if token.pool and not token.revoked_at]
+    return ImageUse(current, retained, recorded, token_times)
 
 
 async def delete_tags(deps: ApiDependencies, tags: TaggedImages) -> tuple[TaggedImages, int]:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from cryptography import x509
@@ -33,19 +35,25 @@ from fairlead_controller.api.views.messages import build_token_message
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.label_rule import parse_label_rule
-from fairlead_controller.model.labels import is_valid_label
+from fairlead_controller.model.labels import AUTOSCALED_LABEL, is_valid_label
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused
+from fairlead_wire.errors import FairleadError, Invalid, Missing, Problem, Refused
 from fairlead_wire.security.identity import hash_public_key
 from fairlead_wire.security.join_token import JoinToken, create_token, derive_token_id, hash_secret
 
 DEFAULT_TTL_SECONDS = 3600
 MAX_TTL_SECONDS = 7 * 24 * 3600
+MAX_POOL_TTL_SECONDS = 2 * 365 * 24 * 3600
 MAX_SERVERS = 1000
 
 
 def validate_token_request(
-    labels: Mapping[str, str], cluster: str, ttl_seconds: int, count: int = 0, rules: Iterable[str] = ()
+    labels: Mapping[str, str],
+    cluster: str,
+    ttl_seconds: int,
+    count: int = 0,
+    rules: Iterable[str] = (),
+    pool: str = "",
 ) -> list[Problem]:
     """Return all problems with a request to create a join token."""
     problems = [
@@ -56,8 +64,11 @@ def validate_token_request(
     problems += filter(None, map(_validate_label_rule, rules))
     if cluster and not re.match(NAME_PATTERN, cluster):
         problems.append(Problem("cluster", f"{cluster!r} is not a valid cluster name (use a-z, 0-9 and dashes)"))
-    if not 0 <= ttl_seconds <= MAX_TTL_SECONDS:
-        problems.append(Problem("ttl", f"must be between 1 second and 7 days (got {ttl_seconds} s)"))
+    if AUTOSCALED_LABEL in labels:
+        problems.append(Problem(f"label {AUTOSCALED_LABEL}", "is reserved for the tokens of a pool"))
+    limit = MAX_POOL_TTL_SECONDS if pool else MAX_TTL_SECONDS
+    if not 0 <= ttl_seconds <= limit:
+        problems.append(Problem("ttl", f"must be between 1 second and {limit // 86_400} days (got {ttl_seconds} s)"))
     if not 0 <= count <= MAX_SERVERS:
         problems.append(Problem("count", f"must be between 1 and {MAX_SERVERS} servers (got {count})"))
     return problems
@@ -81,7 +92,12 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
         """Create a join token, and return it with the command that joins a server to the fleet."""
         labels = dict(request.labels)
         cluster = strip_collection(CLUSTERS, request.cluster)
-        if problems := validate_token_request(labels, cluster, request.ttl_seconds, request.count, request.label_rules):
+        problems = validate_token_request(
+            labels, cluster, request.ttl_seconds, request.count, request.label_rules, request.pool
+        )
+        if request.pool and request.approve:
+            problems.append(Problem("approve", "cannot be combined with a pool, whose servers join unattended"))
+        if problems:
             raise Invalid(
                 "Cannot create the join token: invalid options.", "Fix the listed problems and try again.", problems
             )
@@ -90,7 +106,8 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
         def store_token(repositories: Repositories) -> tuple[FleetRecord, CaRecord, JoinToken, TokenRecord]:
             fleet, ca = _read_fleet_and_ca(repositories)
             token = create_token(hash_public_key(x509.load_pem_x509_certificate(ca.certificate)), random)
-            record = self._build_token_record(token, labels, cluster, request)
+            pool_labels = _read_pool_labels(repositories, cluster, request.pool) if request.pool else {}
+            record = self._build_token_record(token, labels | pool_labels, cluster, request)
             repositories.tokens.add(record)
             mutations.record_event(
                 repositories,
@@ -113,7 +130,8 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
             with suppress(FairleadError):  # the long command also works if the registry's disk is full
                 script = build_join_script(addresses, image, source)
                 # Tokens share the script, so it stays as long as any token can.
-                digest = await images.publish_blob(image, script, record.created_at + MAX_TTL_SECONDS)
+                lifetime = MAX_POOL_TTL_SECONDS if record.pool else MAX_TTL_SECONDS
+                digest = await images.publish_blob(image, script, record.created_at + lifetime)
                 short_command = build_short_command(str(token), source, digest)
         return nodes_pb2.CreateTokenResponse(
             token=build_token_message(record),
@@ -146,12 +164,12 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
     async def ListTokens(self, request: nodes_pb2.ListTokensRequest, context: Any) -> nodes_pb2.ListTokensResponse:
         """Return one page of join tokens, newest first, without their secrets."""
 
-        def read_tokens_and_node_names(repositories: Repositories) -> tuple[tuple[TokenRecord, ...], dict[str, str]]:
-            return repositories.tokens.all(), {node.id: node.name for node in repositories.nodes.all()}
-
-        tokens, node_names = await self._deps.store.read(read_tokens_and_node_names)
+        tokens, nodes = await self._deps.store.read(lambda stored: (stored.tokens.all(), stored.nodes.all()))
+        node_names = {node.id: node.name for node in nodes}
+        node_counts = Counter(node.token_id for node in nodes)
         entries, next_token = paginate(tokens, _get_sort_key, TOKENS, request.page_size, request.page_token)
-        messages = [build_token_message(token, node_names.get(token.node_id, "")) for token in entries]
+        current = (replace(token, joined=node_counts[token.id]) if token.pool else token for token in entries)
+        messages = [build_token_message(token, node_names.get(token.node_id, "")) for token in current]
         return nodes_pb2.ListTokensResponse(tokens=messages, next_page_token=next_token)
 
     async def RevokeToken(self, request: nodes_pb2.RevokeTokenRequest, context: Any) -> nodes_pb2.RevokeTokenResponse:
@@ -171,6 +189,17 @@ class TokenService(nodes_pb2_grpc.TokenServiceServicer):
 
         await mutations.commit_change(self._deps, revoke_token)
         return nodes_pb2.RevokeTokenResponse()
+
+
+def _read_pool_labels(repositories: Repositories, name: str, pool: str) -> dict[str, str]:
+    """Return the labels that place a node in a cluster's pool. Raises `Missing` for an unknown pool."""
+    cluster = repositories.clusters.get(name)
+    if cluster is None or pool not in cluster.spec.spec.pools:
+        raise Missing(
+            f"Pool {pool!r} not found in cluster {name!r}.",
+            "Add the pool to spec.pools, apply the spec, and select its cluster with --cluster.",
+        )
+    return {**cluster.spec.spec.pools[pool].match, AUTOSCALED_LABEL: pool}
 
 
 def _get_sort_key(token: TokenRecord) -> tuple[float, str]:

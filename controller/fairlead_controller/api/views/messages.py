@@ -194,4 +194,5 @@ def build_token_message(token: TokenRecord, node: str = "") -> nodes_pb2.Token:
         joined=token.joined,
         label_rules=token.label_rules,
         approve=token.approve,
+        pool=token.pool,
     )

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 
 from fairlead_controller.model.cluster_spec import ControlPlane
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.labels import AUTOSCALED_LABEL
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Fleet, Node, NodeRecovery, NodeRole
 from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.model.security.settings import resolve_security
@@ -116,9 +117,12 @@ class _PlacementBuilder:
         )
 
     def _add_best_nodes(self, selected: list[Node], candidates: list[Node], count: int) -> list[Node]:
-        """Return the selected control plane nodes, extended with the best candidates until there are `count`."""
+        """Return the selected control plane nodes, extended with the best candidates until there are `count`.
+
+        An autoscaler can delete its servers at any time, so they never get an etcd member.
+        """
         selected = list(selected)
-        candidates = list(candidates)
+        candidates = [node for node in candidates if not node.get_label(AUTOSCALED_LABEL)]
         spread = self._spec.control_plane.spread
         while len(selected) < count and candidates:
             best = min(candidates, key=lambda node: self._rank_for_addition(node, spread, selected))

@@ -29,11 +29,13 @@ class ImageUse:
     """Full references of tags. Clusters and the controller run `current`. Rollbacks and agents need `retained`.
 
     `recorded` has the tags of all stored revisions, which distinguishes a cluster's patch from a user's image.
+    `token_times` has the creation time of each valid pool token, whose join command names the agent of that time.
     """
 
     current: Set[str]
     retained: Set[str]
     recorded: Set[str] = frozenset()
+    token_times: Collection[float] = ()
 
 
 def select_superseded(tags: TaggedImages, use: ImageUse) -> TaggedImages:
@@ -67,7 +69,7 @@ def list_kubernetes_release_tags(release: catalog.KubernetesRelease) -> set[str]
 
 def _select_unused(candidates: Collection[str], tags: TaggedImages, use: ImageUse) -> TaggedImages:
     unused = {name for name in candidates if _is_older(name, use.current) and name not in use.retained}
-    unused -= set(_list_rollback_tags(tags, use))
+    unused -= {*_list_rollback_tags(tags, use), *_list_join_tags(tags, use)}
     for name in tags.keys() - unused:
         repository, _, version = name.rpartition(":")
         if repository == _KUBELET_REPOSITORY and catalog.is_supported(version):  # a release that stays is complete
@@ -79,6 +81,16 @@ def _list_rollback_tags(tags: TaggedImages, use: ImageUse) -> Iterator[str]:
     """Yield the previous Fairlead release's images, which a rollback of the controller needs."""
     for repository in (*FAIRLEAD_REPOSITORIES, *map(get_repository, (catalog.REGISTRY_IMAGE, catalog.RESTIC_IMAGE))):
         if older := [name for name in tags if get_repository(name) == repository and _is_older(name, use.current)]:
+            yield max(older, key=_parse_tag)
+
+
+def _list_join_tags(tags: TaggedImages, use: ImageUse) -> Iterator[str]:
+    """Yield the agent images that were the newest when each pool token was created."""
+    agents = {name: images for name, images in tags.items() if get_repository(name) == catalog.AGENT_REPOSITORY}
+    for created_at in use.token_times:
+        if older := [
+            name for name, images in agents.items() if any(item.put_at <= created_at for item in images.values())
+        ]:
             yield max(older, key=_parse_tag)
 
 

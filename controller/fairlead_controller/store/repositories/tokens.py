@@ -42,7 +42,7 @@ class SqlTokens(Repository):
         if row.joined and row.node_id == node_id:
             return
         for is_unusable, reason in (
-            (row.joined >= row.count, "has been used up"),
+            (_row_to_token(row).is_used_up, "has been used up"),
             (row.revoked_at, "was revoked"),
             (row.expires_at <= at, "has expired"),
         ):

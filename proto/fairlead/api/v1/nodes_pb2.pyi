@@ -1622,6 +1622,7 @@ class Token(_message.Message):
     JOINED_FIELD_NUMBER: _builtins.int
     LABEL_RULES_FIELD_NUMBER: _builtins.int
     APPROVE_FIELD_NUMBER: _builtins.int
+    POOL_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the join token, in the format `tokens/ID`."""
     cluster: _builtins.str
@@ -1638,6 +1639,8 @@ class Token(_message.Message):
     """The number of servers that have joined with the token."""
     approve: _builtins.bool
     """Whether servers that use the token must be approved with `AcceptServer` before they join."""
+    pool: _builtins.str
+    """The pool of an autoscaler's token. For such a token, `joined` counts only the nodes that are still in the fleet."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The labels to set on nodes that join with the token."""
@@ -1673,10 +1676,11 @@ class Token(_message.Message):
         joined: _builtins.int = ...,
         label_rules: _abc.Iterable[_builtins.str] | None = ...,
         approve: _builtins.bool = ...,
+        pool: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "expire_time", b"expire_time", "use_time", b"use_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["approve", b"approve", "cluster", b"cluster", "count", b"count", "create_time", b"create_time", "creator", b"creator", "expire_time", b"expire_time", "joined", b"joined", "label_rules", b"label_rules", "labels", b"labels", "name", b"name", "node", b"node", "use_time", b"use_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["approve", b"approve", "cluster", b"cluster", "count", b"count", "create_time", b"create_time", "creator", b"creator", "expire_time", b"expire_time", "joined", b"joined", "label_rules", b"label_rules", "labels", b"labels", "name", b"name", "node", b"node", "pool", b"pool", "use_time", b"use_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1714,6 +1718,7 @@ class CreateTokenRequest(_message.Message):
     COUNT_FIELD_NUMBER: _builtins.int
     LABEL_RULES_FIELD_NUMBER: _builtins.int
     APPROVE_FIELD_NUMBER: _builtins.int
+    POOL_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The cluster that nodes joining with the token are intended for, if any."""
     ttl_seconds: _builtins.int
@@ -1722,6 +1727,10 @@ class CreateTokenRequest(_message.Message):
     """The maximum number of servers that can join with the token, once each. Default: 1. Maximum: 1000."""
     approve: _builtins.bool
     """Whether servers that use the token must be approved with `AcceptServer` before they join."""
+    pool: _builtins.str
+    """The pool of `cluster` that an autoscaler's servers join. The token then lasts up to 730 days, and `count` limits its
+    nodes at any one time. Such a node is forgotten 30 minutes after its server is deleted, unless it has volumes.
+    """
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The labels to set on nodes that join with the token."""
@@ -1741,10 +1750,11 @@ class CreateTokenRequest(_message.Message):
         count: _builtins.int = ...,
         label_rules: _abc.Iterable[_builtins.str] | None = ...,
         approve: _builtins.bool = ...,
+        pool: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["approve", b"approve", "cluster", b"cluster", "count", b"count", "label_rules", b"label_rules", "labels", b"labels", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["approve", b"approve", "cluster", b"cluster", "count", b"count", "label_rules", b"label_rules", "labels", b"labels", "pool", b"pool", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,103 @@
+"""A pool's long-lived join token, and the nodes that an autoscaler deletes."""
+
+import json
+from dataclasses import replace
+
+import grpc
+import pytest
+
+from fairlead_controller.api.actions import autoscaled_nodes, node_impact
+from fairlead_controller.api.actions.autoscaled_nodes import AutoscaledNodes
+from fairlead_controller.model.labels import AUTOSCALED_LABEL
+from fairlead_controller.model.node import Claim, NodeRole
+from fairlead_controller.plan.placement.vanished_nodes import GRACE_SECONDS
+from fairlead_testing.controller.fake_agent import enroll
+from fairlead_wire.errors import Unreachable
+from fairlead_wire.security.identity import generate_key
+
+pytestmark = pytest.mark.slow
+POOL = "  pools: {batch: {match: {kind: batch}}}\n"
+CREATE = ("token", "create", "--cluster", "lab", "--pool", "batch", "-o", "json")
+PINNED = {
+    "required": {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]}]}
+}
+VOLUME = {"metadata": {"name": "data"}, "spec": {"local": {"path": "/data"}, "nodeAffinity": PINNED}}
+
+
+@pytest.fixture
+def join(beside, fairlead, cluster, spec):
+    """A function that enrolls a server with a token for two nodes. The server then vanishes."""
+    spec.write_text(spec.read_text() + POOL)
+    assert fairlead("apply", "-f", str(spec)).code == 0
+    token = json.loads(fairlead(*CREATE, "--count", "2", "--ttl", "365d").out)["token"]
+    facts = beside.store(lambda stored: stored.nodes.get_by_name("lab-1")).facts
+
+    def enroll_server(name):
+        server = replace(facts, hostname=name, machine_id=name, address=f"192.0.2.{ord(name)}", addresses=())
+        beside.do(enroll(beside.server.enrollment_endpoint, token, server, generate_key()))
+
+    return enroll_server
+
+
+def list_nodes(beside):
+    return {node.name: dict(node.labels) for node in beside.store(lambda stored: stored.nodes.all())}
+
+
+def test_count_limits_only_the_current_nodes(beside, fairlead, join):
+    join("a")
+    join("b")
+    assert list_nodes(beside)["a"] == {"kind": "batch", AUTOSCALED_LABEL: "batch"}
+    with pytest.raises(grpc.RpcError) as refusal:
+        join("c")
+    assert refusal.value.code() is grpc.StatusCode.FAILED_PRECONDITION
+
+    beside.server.ahead = 20 * 86_400
+    assert fairlead("node", "forget", "a", "--yes").code == 0
+    join("c")
+    [token] = json.loads(fairlead("token", "ls", "-o", "json").out)
+    assert (token["pool"], token["joined"]) == ("batch", 2)
+
+
+@pytest.mark.parametrize("options", [("--ttl", "731d"), ("--approve",), ("--pool", "other")])
+def test_invalid_token_is_not_created(beside, fairlead, join, options):
+    assert fairlead(*CREATE, *options).code == 1
+    assert len(beside.store(lambda stored: stored.tokens.all())) == 1
+
+
+def build_node(ready):
+    conditions = [{"type": "Ready", "status": ready}]
+    return {"metadata": {"name": "a", "labels": {}}, "spec": {}, "status": {"conditions": conditions}}
+
+
+@pytest.mark.parametrize(
+    ("seconds", "objects", "is_kept"),
+    [
+        (GRACE_SECONDS + 60, {"nodes": [build_node("Unknown")]}, False),
+        (GRACE_SECONDS + 60, {}, False),
+        (GRACE_SECONDS - 60, {}, True),
+        (GRACE_SECONDS + 60, {"nodes": [build_node("True")]}, True),
+        (GRACE_SECONDS + 60, {"nodes": [build_node("Unknown")], "persistentvolumes": [VOLUME]}, True),
+        (GRACE_SECONDS + 60, {"persistentvolumes": [VOLUME]}, True),
+        (GRACE_SECONDS + 60, None, True),
+    ],
+    ids=["vanished", "no Node", "too early", "kubelet runs", "volume", "volume without a Node", "API is down"],
+)
+def test_vanished_node_is_forgotten_only_if_nothing_is_lost(
+    beside, fairlead, join, monkeypatch, seconds, objects, is_kept
+):
+    async def list_objects(deps, cluster, resource, *arguments, **options):
+        if objects is None:
+            raise Unreachable("No API server responds.")
+        return objects.get(resource, [])
+
+    worker = AutoscaledNodes(beside.server.deps)
+    join("a")
+    for module in (autoscaled_nodes, node_impact):
+        monkeypatch.setattr(module, "list_objects", list_objects)
+    node = beside.store(lambda stored: stored.nodes.get_by_name("a"))
+    beside.store(
+        lambda stored: stored.claims.get(node.id) or stored.claims.add(Claim(node.id, "lab", NodeRole.WORKER, 1))
+    )
+    beside.server.ahead = seconds
+    beside.do(worker.run_round())
+    assert ("a" in list_nodes(beside)) == is_kept
