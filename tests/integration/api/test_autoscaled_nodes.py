@@ -13,6 +13,7 @@ from fairlead_controller.model.node import Claim, NodeRole
 from fairlead_controller.plan.placement.vanished_nodes import GRACE_SECONDS
 from fairlead_testing.controller.fake_agent import enroll
 from fairlead_wire.errors import Unreachable
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.security.identity import generate_key
 
 pytestmark = pytest.mark.slow
@@ -27,10 +28,12 @@ VOLUME = {"metadata": {"name": "data"}, "spec": {"local": {"path": "/data"}, "no
 @pytest.fixture
 def join(beside, fairlead, cluster, spec):
     """A function that enrolls a server with a token for two nodes. The server then vanishes."""
+    node = beside.store(lambda stored: stored.nodes.get_by_name("lab-1"))
+    facts = replace(node.facts, capabilities=(Capability.NODE_POOLS,))
+    beside.store(lambda stored: stored.nodes.put(replace(node, facts=facts)))
     spec.write_text(spec.read_text() + POOL)
     assert fairlead("apply", "-f", str(spec)).code == 0
     token = json.loads(fairlead(*CREATE, "--count", "2", "--ttl", "365d").out)["token"]
-    facts = beside.store(lambda stored: stored.nodes.get_by_name("lab-1")).facts
 
     def enroll_server(name):
         server = replace(facts, hostname=name, machine_id=name, address=f"192.0.2.{ord(name)}", addresses=())
