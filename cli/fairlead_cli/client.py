@@ -91,9 +91,9 @@ def run_with_client(context_name: str, work: Callable[[Client], Coroutine[Any, A
 
     An empty name selects the current context.
     """
-    if not context_name and (pinned_name := contexts.keep_current()):
-        print_err(f"Set the current context to {pinned_name}. Run `fairlead context use` to switch contexts.")
     context = contexts.find(context_name)
+    if not context_name and context.file and (pinned_name := contexts.keep_current()):
+        print_err(f"Set the current context to {pinned_name}. Run `fairlead context use` to switch contexts.")
 
     async def connect_and_run() -> T:
         async with connect(context) as client:

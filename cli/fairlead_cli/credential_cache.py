@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 import sys
 import time
 from collections.abc import Sequence
@@ -15,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from fairlead_wire.util.config_paths import list_config_directories
+from fairlead_wire.util.config_paths import CREDENTIAL_VARIABLE, list_config_directories
 
 COMMAND = "credential"
 
@@ -49,7 +50,12 @@ def get_entry_path(directory: Path, arguments: Sequence[str]) -> Path:
 
 
 def read_file_version(path: str) -> str:
-    """Return a value that changes when a file is replaced, for example by a new login. Raises `OSError`."""
+    """Return a value that changes when a context file is replaced, for example by a new login. Raises `OSError`.
+
+    An empty path stands for the context in the environment variable.
+    """
+    if not path:
+        return hashlib.sha256(os.fsencode(os.environ.get(CREDENTIAL_VARIABLE, ""))).hexdigest()
     status = Path(path).stat()
     return f"{status.st_ino}-{status.st_mtime_ns}"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import sys
@@ -46,20 +47,26 @@ _PEM_END = "-----END CERTIFICATE-----"
 
 
 async def create_exec_kubeconfig(client: Client, access: AccessRequest) -> Kubeconfig:
-    """Check that the user has the access, write the cluster's CA file, and return a kubeconfig that uses the plugin."""
+    """Check that the user has the access, write the cluster's CA file, and return a kubeconfig that uses the plugin.
+
+    A CI job may have no writable configuration directory. Its kubeconfig then contains the CA certificates.
+    """
     context = client.context
-    is_saved = contexts.get_reference(context) == context.name
+    is_saved = contexts.is_saved(context)
     config_directory = Path(context.file).parent.parent if is_saved else contexts.config_directory().absolute()
     directory = config_directory / get_plugin_directory().name
     entry, credential = await _request_entry(client, access, include_endpoints=True)
     ca_path = _get_ca_path(directory, context, access)
+    trust = {"certificate-authority": str(ca_path)}
     try:
         write_private(ca_path, credential.authority.encode())
     except OSError as error:
-        raise Invalid(
-            f"Cannot write the cluster's CA certificate to {ca_path}: {error.strerror}.",
-            "Make the directory writable, or use --static.",
-        ) from None
+        if is_saved:
+            raise Invalid(
+                f"Cannot write the cluster's CA certificate to {ca_path}: {error.strerror}.",
+                "Make the directory writable, or use --static.",
+            ) from None
+        trust = {"certificate-authority-data": base64.b64encode(credential.authority.encode()).decode()}
     arguments = _build_arguments(context, access)
     write_entry(get_entry_path(directory, arguments), entry)
     plugin = {
@@ -73,7 +80,7 @@ async def create_exec_kubeconfig(client: Client, access: AccessRequest) -> Kubec
     return assemble_kubeconfig(
         access.format_label(),
         credential.server,
-        {"certificate-authority": str(ca_path)},
+        trust,
         {"exec": plugin},
         list_node_servers(credential.control_planes),
         access.tenant,
@@ -201,7 +208,8 @@ def _update_ca_file(path: Path, bundle: str, cluster: str) -> None:
         if previous != bundle:
             write_private(path, bundle.encode())
     except OSError as error:
-        print_err(f"Warning: Cannot update the CA certificate of cluster {cluster} in {path}: {error.strerror}.")
+        if os.path.exists(path):  # noqa: PTH110 - `Path` raises without permission
+            print_err(f"Warning: Cannot update the CA certificate of cluster {cluster} in {path}: {error.strerror}.")
         return
     if any(certificate.strip() not in previous for certificate in bundle.split(_PEM_END)):
         print_err(f"Cluster {cluster} has a new CA. If this command fails with a certificate error, run it again.")
@@ -214,7 +222,7 @@ def _build_arguments(context: Context, access: AccessRequest) -> list[str]:
 def _get_ca_path(directory: Path, context: Context, access: AccessRequest) -> Path:
     """Return the CA file of a cluster. Write it only after the controller has accepted the cluster's name."""
     # A context file can have the name of a saved context for another fleet.
-    owner = context.name if contexts.get_reference(context) == context.name else f".{context.fleet_id}"
+    owner = context.name if contexts.is_saved(context) else f".{context.fleet_id}"
     return directory / "ca" / owner / f"{access.cluster}.crt"
 
 

@@ -103,7 +103,7 @@ _HINTS |= {
         ("certs", "rotate-ca", _ROTATE_CA_HINT),
         ("secrets", "create delete get ls", _KUBECTL_HINT),
         ("rollout", "restart", _KUBECTL_HINT),
-        ("user", "add create", "Run `fairlead user invite NAME --role viewer` to add a user."),
+        ("user", "add", "Run `fairlead user invite NAME --role viewer` to add a user."),
         ("registry", "add login", "Run `fairlead registry set` to configure a registry's mirror or credentials."),
     )
     for verb in verbs.split()

@@ -28,7 +28,7 @@ class User:
     The user's certificate determines the permissions, and `epoch` determines whether that certificate is still valid.
     `ends_at` is when the user's last certificate expires. `invitation` is the hash of an open invitation, or empty.
     `sso_identity` is the issuer and subject of the account that a single sign-on user's name is bound to.
-    `certificates` is the result of `track_certificate`, and is used only for expiry warnings.
+    `certificates` is the result of `track_certificate`. It determines expiry warnings and a credential's creators.
     """
 
     name: str
@@ -55,6 +55,17 @@ class User:
     def is_invited(self, now: float) -> bool:
         """Return whether the user has an invitation that has not expired."""
         return bool(self.invitation) and self.invitation_ends_at > now
+
+    def list_creators(self, now: float) -> list[str]:
+        """Return the users who have created a valid certificate for this user. Empty unless it is a credential."""
+        return sorted(item.creator for item in self.certificates if item.creator and item.expires_at > now)
+
+    def add_creator(self, creator: str, certificate: HeldCertificate) -> User:
+        """Return a copy that records who created a credential. Only a creator's last certificate to expire is kept."""
+        own = [certificate, *(item for item in self.certificates if item.creator == creator)]
+        latest = replace(max(own, key=lambda item: item.expires_at), creator=creator)
+        others = (item for item in self.certificates if item.creator != creator)
+        return replace(self, inviter=creator, certificates=(*others, latest))
 
     def revoke(self, now: float) -> User:
         """Return a copy of the user with all certificates and the invitation revoked.

@@ -28,6 +28,7 @@ from fairlead_wire.kubernetes import helm_charts
 from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX
 from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
 from fairlead_wire.util.atomic_files import write_private
+from fairlead_wire.util.config_paths import get_home
 from fairlead_wire.util.helm_yaml import RepeatedAnchors
 from fairlead_wire.util.text_files import read_text
 
@@ -145,4 +146,4 @@ def _download(entry: ChartEntry) -> bytes:
 def _get_cache_directory() -> Path:
     if configured := os.environ.get("FAIRLEAD_CACHE"):
         return Path(configured) / "charts"
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fairlead" / "charts"
+    return Path(os.environ.get("XDG_CACHE_HOME") or get_home() / ".cache") / "fairlead" / "charts"

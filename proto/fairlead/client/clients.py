@@ -29,8 +29,8 @@ class _Client(Services[Way]):
         """Create a client for the controller of a context.
 
         `context` is a name from `fairlead context ls`, the path of a context file, or a `Context`. The default is
-        $FAIRLEAD_CONTEXT or else the current context. `timeout` is the deadline in seconds for each unary call.
-        `patience` is how many seconds to keep retrying after the controller becomes unreachable.
+        $FAIRLEAD_CONTEXT, $FAIRLEAD_CREDENTIAL or else the current context. `timeout` is the deadline in seconds for
+        each unary call. `patience` is how many seconds to keep retrying after the controller becomes unreachable.
 
         Raises `Missing` if the context does not exist, and `Invalid` if it cannot be read.
         """

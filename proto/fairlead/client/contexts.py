@@ -2,11 +2,12 @@
 
 Each context is the file contexts/<name>.json in a configuration directory. It has mode 0600 because it contains a
 private key. The file `current` names the current context. `fairlead-controller init --context-file` writes the same
-format.
+format, and so does `fairlead user create`. A CI job can instead have that content in $FAIRLEAD_CREDENTIAL.
 """
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import re
@@ -17,12 +18,14 @@ from pathlib import Path
 
 from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.util.atomic_files import write_private
-from fairlead_wire.util.config_paths import find_config_file, list_config_directories
+from fairlead_wire.util.config_paths import CREDENTIAL_VARIABLE, find_config_file, list_config_directories
 from fairlead_wire.util.hosts import is_address
 from fairlead_wire.util.pasted_secrets import is_credential
 from fairlead_wire.util.text_files import read_text
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+VARIABLE_CONTEXT = f"env:{CREDENTIAL_VARIABLE}"
+"""The name of the context in the environment variable. No saved context can have this name."""
 _STORED_FIELDS = ("name", "endpoint", "fleet_id", "authority", "certificate", "key")
 _OPTIONAL_FIELDS = ("sso_endpoint", "endpoints", "sso_endpoints")
 
@@ -75,15 +78,19 @@ def context_path(name: str, directory: Path | None = None) -> Path:
 
 def get_reference(context: Context) -> str:
     """Return the value of `--context` that selects a context: its name if it is saved, or else the path of its file."""
-    is_saved = context.name in names() and context.file == str(context_path(context.name).absolute())
-    return context.name if is_saved or not context.file else context.file
+    return context.name if is_saved(context) or not context.file else context.file
+
+
+def is_saved(context: Context) -> bool:
+    """Return whether a context is in a configuration directory, and not in another file or in a variable."""
+    return context.name in names() and context.file == str(context_path(context.name).absolute())
 
 
 def _build_credential_error() -> Invalid:
     return Invalid(
         "The context must be a name or a path, but the value looks like a credential or the content of a file.",
-        "Write the context to a file with mode 0600, and pass the path of that file. To use an invitation, run "
-        "`fairlead login`.",
+        f"Put the content in the variable {CREDENTIAL_VARIABLE}, or pass the path of a file with mode 0600. To use an "
+        "invitation, run `fairlead login`.",
     )
 
 
@@ -95,9 +102,14 @@ def renewal_mark(path: Path) -> Path:
 def save(context: Context, directory: Path | None = None) -> Path:
     """Write the context's file atomically with mode 0600, and return its path."""
     path = context_path(context.name, directory)
-    keys = (*_STORED_FIELDS, *(key for key in _OPTIONAL_FIELDS if getattr(context, key)))
-    write_private(path, (json.dumps({key: getattr(context, key) for key in keys}, indent=2) + "\n").encode())
+    write_private(path, f"{encode(context, indent=2)}\n".encode())
     return path
+
+
+def encode(context: Context, indent: int | None = None) -> str:
+    """Return a context as JSON, including its private key. Without `indent`, the result is one line."""
+    keys = (*_STORED_FIELDS, *(key for key in _OPTIONAL_FIELDS if getattr(context, key)))
+    return json.dumps({key: getattr(context, key) for key in keys}, indent=indent)
 
 
 def load(path: Path) -> Context:
@@ -108,11 +120,29 @@ def load(path: Path) -> Context:
     if is_credential(str(path)) and not os.path.exists(path):  # noqa: PTH110 - `Path` raises if the path is too long
         raise _build_credential_error()
     try:
-        return _parse_context(path, json.loads(read_text(path)))
+        # Users select a context by its file name, so that overrides the name stored in the file.
+        return _parse_context(json.loads(read_text(path)), path.stem, str(path.absolute()))
     except FileNotFoundError:
         raise Missing(f"Context file {path.absolute()} not found.", _MISSING_FILE_HINT) from None
     except (OSError, ValueError) as error:
         raise Invalid(f"Cannot read the context file {path}: {error}.", _RECREATE_HINT) from None
+
+
+def _load_variable() -> Context:
+    """Load the context in the environment variable, as JSON or Base64. No error contains a part of the value."""
+    text = os.environ.get(CREDENTIAL_VARIABLE, "").strip()
+    if not text:
+        raise Missing(
+            f"The variable {CREDENTIAL_VARIABLE} is empty or not set.",
+            "Check that this job or step has access to the secret. To use a saved context, unset the variable.",
+        )
+    with suppress(ValueError, RecursionError, Invalid):
+        content = json.loads(text if text.startswith("{") else base64.b64decode(text))
+        return _parse_context(content, VARIABLE_CONTEXT, "")
+    raise Invalid(
+        f"The variable {CREDENTIAL_VARIABLE} does not contain a complete credential.",
+        f"Set it to the content of the file from `fairlead user create`. {_FILE_HINT}",
+    )
 
 
 def names(directory: Path | None = None) -> tuple[str, ...]:
@@ -174,10 +204,12 @@ def remove(name: str, directory: Path | None = None) -> None:
 
 
 def find(name: str = "", directory: Path | None = None) -> Context:
-    """Load a context by its name or the path of its file, or the current context by default.
+    """Load a context by its name or the path of its file. Default: $FAIRLEAD_CREDENTIAL, or else the current context.
 
     A path contains a slash, or ends with ".json" and is not the name of a saved context. Raises `Missing` or `Invalid`.
     """
+    if name == VARIABLE_CONTEXT or (not name and CREDENTIAL_VARIABLE in os.environ):
+        return _load_variable()
     if "/" in name or (name.endswith(".json") and name not in names(directory)):
         return load(Path(os.path.expanduser(name)))  # noqa: PTH111 - `Path` raises for an unknown user
     selected = name or current_name(directory)
@@ -193,24 +225,23 @@ def find(name: str = "", directory: Path | None = None) -> Context:
         raise Missing(f"Context {selected!r} not found ({path}).", _LIST_CONTEXTS_HINT) from None
 
 
-def _parse_context(path: Path, content: object) -> Context:
+def _parse_context(content: object, name: str, path: str) -> Context:
     """Build a context from the JSON content of its file. Raises `Invalid` if a field is missing."""
     if not isinstance(content, dict) or not all(isinstance(content.get(key), str) for key in _STORED_FIELDS):
         raise Invalid(
             f"The context file {path} must have these keys: {', '.join(sorted(_STORED_FIELDS))}.", _RECREATE_HINT
         )
-    # Users select a context by its file name, so that overrides the name stored in the file.
-    values = {key: content[key] for key in _STORED_FIELDS} | {"name": path.stem}
+    values = {key: content[key] for key in _STORED_FIELDS} | {"name": name}
     return Context(
         **values,
-        file=str(path.absolute()),
+        file=path,
         sso_endpoint=str(content.get("sso_endpoint") or ""),
         endpoints=_parse_addresses(path, content, "endpoints"),
         sso_endpoints=_parse_addresses(path, content, "sso_endpoints"),
     )
 
 
-def _parse_addresses(path: Path, content: dict[str, object], key: str) -> tuple[str, ...]:
+def _parse_addresses(path: str, content: dict[str, object], key: str) -> tuple[str, ...]:
     """Return an optional list of addresses from a context file. Raises `Invalid` if it is malformed."""
     addresses = content.get(key) or []
     if not isinstance(addresses, list) or not all(isinstance(item, str) and is_address(item) for item in addresses):
@@ -228,4 +259,7 @@ _FIRST_CONTEXT_HINT = (
     "Set up servers with `fairlead install`, or a local lab with `fairlead lab up`. To use an existing controller, run "
     "`fairlead login` with an invitation, or copy the context file of `fairlead-controller init` into {directory}."
 )
-_RECREATE_HINT = "Run `fairlead-controller admin-cert` on the controller's host to create a new context file."
+_RECREATE_HINT = (
+    "Create a new context file with `fairlead user create`, or with `fairlead-controller admin-cert` on the "
+    "controller's host."
+)

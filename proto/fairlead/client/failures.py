@@ -19,7 +19,7 @@ NEW_CONTEXT = "Run `fairlead-controller admin-cert` on the controller's host to 
 TAKEOVER_HINT = "If the controller's server is lost, run `fairlead controller --host SURVIVOR restore`."
 _EXPIRED_CERTIFICATE_HINT = (
     "Run `fairlead login --force` with a new invitation, or run `fairlead-controller admin-cert` on the "
-    "controller's host to create a new context."
+    "controller's host to create a new context. To replace a CI credential, ask an admin to run `fairlead user create`."
 )
 # gRPC has no status code for a call that was never sent. These messages come from its pick_first policy and resolvers.
 _NOT_SENT_PREFIXES = ("failed to connect", "dns resolution failed", "errors resolving")

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from fairlead_controller.api.access import build_scope_error
 from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.user import User
-from fairlead_wire.errors import Problem
+from fairlead_wire.errors import Exists, Problem, Refused
 from fairlead_wire.security.identity import RANKED_ROLES, TENANT_ROLES, Principal, TenantScope, parse_tenant_scope
 
 MAX_CLUSTERS = 100
@@ -56,6 +56,34 @@ def can_manage(caller: Principal, user: User) -> bool:
         return True
     is_member = user.role in TENANT_ROLES and user.clusters == caller.clusters
     return is_member and user.name.endswith(_format_suffix(caller.tenant))
+
+
+def can_see_name(caller: Principal, name: str) -> bool:
+    """Return whether a caller may learn a user's name. A member learns only the names of the tenant's members."""
+    return caller.tenant is None or name.endswith(_format_suffix(caller.tenant))
+
+
+def require_grantor(caller: Principal, record: User | None, now: float) -> None:
+    """Raise `Refused` if the caller is a credential, which could otherwise keep its access after it expires.
+
+    `record` is the caller's. A restored database may not have it, but a member with a fixed lifetime is always a
+    credential.
+    """
+    if caller.invited or caller.renewable:
+        return
+    if caller.tenant or (record is not None and record.list_creators(now)):
+        raise Refused(
+            f"{caller.name} is a credential with a fixed lifetime, so it cannot invite users or create credentials.",
+            "Run the command as a user who logged in with an invitation.",
+        )
+
+
+def require_name_for_credential(caller: Principal, user: User, now: float) -> None:
+    """Raise `Exists` if a credential would act under the name of the caller, or of a user who renews their access."""
+    has_fixed_lifetime = bool(user.certificates) and not any(item.is_renewable for item in user.certificates)
+    is_taken = user.is_invited(now) or (user.ends_at > now and not has_fixed_lifetime)
+    if is_taken or user.name == caller.name:
+        raise Exists(f"The name {user.name} belongs to a user who is not a credential.", "Choose another name.")
 
 
 def _format_suffix(tenant: TenantScope) -> str:

@@ -1,4 +1,4 @@
-"""The gRPC services that invite and revoke users and issue their certificates."""
+"""The gRPC services that invite and revoke users, create credentials, and issue their certificates."""
 
 from __future__ import annotations
 
@@ -11,11 +11,20 @@ from cryptography import x509
 
 from fairlead.api.v1 import people_pb2 as pb
 from fairlead.api.v1 import people_pb2_grpc
+from fairlead.api.v1.kubeconfigs_pb2 import IssuedKubeconfig
 from fairlead_controller.api import mutations
-from fairlead_controller.api.access import get_caller
+from fairlead_controller.api.access import current_call, get_caller
 from fairlead_controller.api.actions.join_tokens import revoke_join_tokens
 from fairlead_controller.api.actions.kubeconfigs import SHORT_TTL_SECONDS
-from fairlead_controller.api.actions.members import authorize_grant, can_manage, qualify_name, validate_grant
+from fairlead_controller.api.actions.members import (
+    authorize_grant,
+    can_manage,
+    can_see_name,
+    qualify_name,
+    require_grantor,
+    require_name_for_credential,
+    validate_grant,
+)
 from fairlead_controller.api.actions.sso.users import is_valid_sso_name
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -27,23 +36,28 @@ from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.api.views.role_warnings import list_role_warnings
 from fairlead_controller.fleet_state.tenant_members import has_tenant
 from fairlead_controller.grpc_server.caller import get_peer_address, get_peer_issuer_id
+from fairlead_controller.model.security.credentials import choose_warning_seconds
 from fairlead_controller.model.security.issued_kubeconfig import KubeconfigState
 from fairlead_controller.model.user import User, validate_user_name
 from fairlead_controller.pki.csr import extract_public_key
+from fairlead_controller.pki.fleet_trust import read_trust
 from fairlead_controller.pki.signing import IssueStamp
-from fairlead_controller.pki.users import certify_user, read_issuer
+from fairlead_controller.pki.users import certify_user, describe_certificate, read_issuer
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Denied, Exists, Invalid, Missing, Problem, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security import identity
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
-from fairlead_wire.security.identity import Principal, Role, TenantScope
+from fairlead_wire.security.identity import Principal, Role
 from fairlead_wire.security.join_token import create_token, hash_secret
 from fairlead_wire.security.renewal_policy import RENEWABLE_DAYS
 from fairlead_wire.security.sso import USER_PREFIX
 
 CERTIFICATE_DAYS = 30
 DAY_SECONDS = 86_400
+MAX_INVITATION_DAYS = 7
+DEFAULT_CREDENTIAL_DAYS = 90
+MAX_CREDENTIAL_DAYS = 365
 
 
 class UserService(people_pb2_grpc.PeopleServiceServicer):
@@ -54,31 +68,19 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
 
     async def InvitePerson(self, request: pb.InvitePersonRequest, context: Any) -> pb.InvitePersonResponse:
         """Create a single-use invitation that grants a user a role."""
-        name = parse_resource_name(USERS, request.name)
-        clusters = tuple(sorted(set(request.clusters)))
-        validate_user_name(name)
-        if problems := [*_validate_invitation_request(request)]:
-            raise Invalid(
-                f"Cannot invite {name}: invalid options.", "Run `fairlead user invite --help` for usage.", problems
-            )
-        tenant = authorize_grant(get_caller(), request.role, clusters)
-        name = qualify_name(name, tenant)
-        validate_user_name(name)
+        grantee = _parse_grant(request, "invite", MAX_INVITATION_DAYS)
+        name = grantee.name
         now = self._deps.clock.now()
         random = self._deps.clock.random_bytes(16)
         expires_at = now + (request.ttl_seconds or DAY_SECONDS)
 
         def store_invitation(repositories: Repositories) -> tuple[User, str]:
-            stored = _read_grantee(repositories, name, tenant)
-            if stored.ends_at > now and (stored.role, stored.clusters) != (request.role, clusters):
-                raise Exists(
-                    f"Cannot invite {name} with different permissions: the user still has a valid certificate as "
-                    f"{_describe_role(stored)}.",
-                    f"Run `fairlead user revoke {name}` first.",
-                )
+            stored = _read_grantee(repositories, grantee, "invite", now)
+            if stored.list_creators(now):
+                raise Exists(f"The name {name} belongs to a credential.", "Choose another name.")
             fleet, ca = read_issuer(repositories)
             token = create_token(identity.hash_public_key(x509.load_pem_x509_certificate(ca.certificate)), random)
-            user = replace(stored, role=request.role, clusters=clusters, inviter=get_caller().name)
+            user = replace(stored, role=request.role, clusters=grantee.clusters, inviter=get_caller().name)
             user = replace(user, invitation=hash_secret(token.secret), invitation_ends_at=expires_at)
             repositories.users.put(user)
             if user.role != Role.ADMIN or user.clusters:
@@ -89,16 +91,59 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             return user, f"{token}@{format_enrollment_addresses(fleet)}"
 
         user, invitation = await mutations.commit_change(self._deps, store_invitation)
-        existing = await self._deps.store.read(lambda repositories: repositories.clusters.all())
         return pb.InvitePersonResponse(
             person=_build_user_message(user, now),
             invitation=invitation,
             expire_time=to_timestamp(expires_at),
-            notes=(
-                *_warn_of_unknown_clusters(() if tenant else clusters, [cluster.name for cluster in existing]),
-                *list_role_warnings(name, request.role, clusters),
-            ),
+            notes=await self._deps.store.read(lambda repositories: _list_grant_notes(repositories, grantee)),
         )
+
+    async def CreateCredential(self, request: pb.CreateCredentialRequest, context: Any) -> pb.CreateCredentialResponse:
+        """Issue a certificate with a fixed lifetime for a program. Its earlier certificates stay valid."""
+        caller = get_caller()
+        grantee = _parse_grant(request, "create", MAX_CREDENTIAL_DAYS)
+        key = extract_public_key(request.csr)
+        stamp = IssueStamp.generate(self._deps.clock)
+        now = stamp.now
+        ttl_seconds = request.ttl_seconds or DEFAULT_CREDENTIAL_DAYS * DAY_SECONDS
+        notes = []
+        remaining_seconds = int(current_call.get().expires_at - now)
+        if not (caller.invited or caller.renewable) and remaining_seconds < ttl_seconds:
+            ttl_seconds = max(1, remaining_seconds)
+            notes.append("Warning: The credential expires with your own certificate, which cannot be renewed.")
+
+        def issue_credential(repositories: Repositories) -> pb.CreateCredentialResponse:
+            stored = _read_grantee(repositories, grantee, "create", now)
+            require_name_for_credential(caller, stored, now)
+            is_rotation = stored.ends_at > now
+            trust = read_trust(repositories)
+            # A credential is not refreshed, so it needs the CA that remains after a rotation.
+            issuer_id = trust.rotation.issuer_id if trust.rotation else ""
+            principal = replace(grantee, epoch=stored.epoch)
+            chain = certify_user(repositories, principal, key, ttl_seconds / DAY_SECONDS, stamp, issuer_id)
+            validity = describe_certificate(principal, x509.load_pem_x509_certificate(chain))
+            user = (repositories.users.get(grantee.name) or stored).add_creator(caller.name, validity)
+            repositories.users.put(user)
+            if user.role != Role.ADMIN or user.clusters:
+                revoke_join_tokens(repositories, user.name, now, caller.name)
+            message = f"{'Rotated' if is_rotation else 'Created'} credential {user.name} as {_describe_role(user)}."
+            mutations.record_event(repositories, now, "credential-created", message)
+            response = pb.CreateCredentialResponse(
+                person=_build_user_message(user, now),
+                certificate=chain.decode(),
+                ca_bundle=trust.bundle.decode(),
+                endpoints=[endpoint.fleet for endpoint in read_issuer(repositories)[0].known_endpoints],
+                expire_time=to_timestamp(validity.expires_at),
+                notes=(*notes, *_list_grant_notes(repositories, grantee)),
+            )
+            if is_rotation:
+                response.notes.append(
+                    f"Earlier certificates of {user.name} stay valid until they expire. If one has leaked, run "
+                    f"`fairlead user revoke {user.name}`, then create the credential again."
+                )
+            return response
+
+        return await mutations.commit_change(self._deps, issue_credential)
 
     async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
         """Return one page of users, sorted by name."""
@@ -111,7 +156,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
         )
 
     async def RevokePerson(self, request: pb.RevokePersonRequest, context: Any) -> pb.RevokePersonResponse:
-        """Revoke a user's certificates, sessions and join tokens, and cancel the user's running calls."""
+        """Revoke a user's certificates, sessions, join tokens and credentials, and cancel their running calls."""
         caller = get_caller()
         name = qualify_name(parse_resource_name(USERS, request.name), caller.tenant)
         now = self._deps.clock.now()
@@ -124,18 +169,29 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             )
 
         def revoke_access(repositories: Repositories) -> pb.RevokePersonResponse:
+            credentials = [] if request.keep_credentials else _list_created_credentials(repositories, name, now)
             user = _revoke_user(repositories, name, request.unseen, now)
-            token_ids = revoke_join_tokens(repositories, name, now, get_caller().name)
-            kubeconfigs = () if caller.tenant else list_kubeconfig_messages(repositories, now, user=name)
+            for credential in credentials:
+                _revoke_user(repositories, credential, False, now)
+            token_ids = []
+            kubeconfigs: list[IssuedKubeconfig] = []
+            for revoked in (name, *credentials):
+                token_ids += revoke_join_tokens(repositories, revoked, now, caller.name)
+                kubeconfigs += list_kubeconfig_messages(repositories, now, user=revoked)
+            if caller.tenant:
+                token_ids.clear()
+                kubeconfigs.clear()
             return pb.RevokePersonResponse(
                 person=_build_user_message(user, now),
                 revoked_tokens=[format_resource_name(TOKENS, token_id) for token_id in token_ids],
                 valid_kubeconfigs=[entry for entry in kubeconfigs if entry.state == KubeconfigState.VALID],
                 credential_ttl_seconds=SHORT_TTL_SECONDS,
+                revoked_credentials=[format_resource_name(USERS, credential) for credential in credentials],
             )
 
         async def cancel_running_calls(response: pb.RevokePersonResponse) -> None:
-            response.ended_calls = self._deps.authorizer.cancel_calls(name)
+            credentials = (item.removeprefix(f"{USERS}/") for item in response.revoked_credentials)
+            response.ended_calls = sum(map(self._deps.authorizer.cancel_calls, (name, *credentials)))
 
         return await mutations.commit_change(self._deps, revoke_access, cancel_running_calls)
 
@@ -146,7 +202,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
         if not (caller.invited or caller.renewable):
             raise Refused(
                 "This certificate cannot be renewed because it was issued with a fixed lifetime.",
-                "Use an invitation from `fairlead user invite`, or run `fairlead-controller admin-cert` without --ttl.",
+                "Ask an admin to replace it with `fairlead user create`, or for an invitation.",
             )
         days = CERTIFICATE_DAYS if caller.invited else RENEWABLE_DAYS
         key = extract_public_key(request.csr)
@@ -228,6 +284,28 @@ def _revoke_user(repositories: Repositories, name: str, allow_unknown: bool, now
     return user
 
 
+def _list_created_credentials(repositories: Repositories, creator: str, now: float) -> list[str]:
+    """Return the credentials with a valid certificate that a user created. Raises `Refused` if one is the caller."""
+    caller = get_caller()
+    users = (user for user in repositories.users.all() if can_manage(caller, user))
+    names = [user.name for user in users if creator in user.list_creators(now)]
+    if caller.name in names:
+        raise Refused(
+            f"You cannot revoke {creator}, because that would also revoke your own credential ({caller.name}).",
+            "Ask another admin to revoke the user, or add --keep-credentials.",
+        )
+    return names
+
+
+def _list_grant_notes(repositories: Repositories, grantee: Principal) -> list[str]:
+    """Return the warnings about a grant's role and its unknown clusters."""
+    existing = [cluster.name for cluster in repositories.clusters.all()]
+    return [
+        *_warn_of_unknown_clusters(() if grantee.tenant else grantee.clusters, existing),
+        *list_role_warnings(grantee.name, grantee.role, grantee.clusters),
+    ]
+
+
 def _warn_of_unknown_clusters(requested: Sequence[str], existing: Sequence[str]) -> Iterator[str]:
     """Yield a note for each requested cluster that does not exist.
 
@@ -242,20 +320,47 @@ def _warn_of_unknown_clusters(requested: Sequence[str], existing: Sequence[str])
             )
 
 
-def _validate_invitation_request(request: pb.InvitePersonRequest) -> Iterator[Problem]:
-    yield from validate_grant(request.role, request.clusters)
-    if not 0 <= request.ttl_seconds <= 7 * DAY_SECONDS:
-        yield Problem("ttl_seconds", "must be between 1 second and 7 days")
+def _parse_grant(request: pb.InvitePersonRequest | pb.CreateCredentialRequest, verb: str, max_days: int) -> Principal:
+    """Return the full name, role and scope that a request grants. Raises `Invalid` or `Denied`."""
+    name = parse_resource_name(USERS, request.name)
+    clusters = tuple(sorted(set(request.clusters)))
+    validate_user_name(name)
+    problems = [*validate_grant(request.role, request.clusters)]
+    if not 0 <= request.ttl_seconds <= max_days * DAY_SECONDS:
+        problems.append(Problem("ttl_seconds", f"must be between 1 second and {max_days} days"))
+    if problems:
+        raise Invalid(
+            f"Cannot {verb} {name}: invalid options.", f"Run `fairlead user {verb} --help` for usage.", problems
+        )
+    name = qualify_name(name, authorize_grant(get_caller(), request.role, clusters))
+    validate_user_name(name)
+    return Principal(name, Role(request.role), clusters)
 
 
-def _read_grantee(repositories: Repositories, name: str, tenant: TenantScope | None) -> User:
-    """Return the record of the user who gets a role. Raises `Missing` for an unknown tenant, and `Exists`."""
-    if tenant and not has_tenant(repositories, tenant):
+def _read_grantee(repositories: Repositories, grantee: Principal, verb: str, now: float) -> User:
+    """Return the record of the user who gets a role, after checking that the caller can grant it now."""
+    caller = get_caller()
+    name = grantee.name
+    own_record = repositories.users.get(caller.name)
+    if own_record is not None and caller.epoch < own_record.epoch:  # The revocation would have missed this grant.
+        raise Denied(
+            f"Access for user {caller.name} has been revoked.", "Ask another admin.", reason=Reason.PERSON_REVOKED
+        )
+    require_grantor(caller, own_record, now)
+    if (tenant := grantee.tenant) and not has_tenant(repositories, tenant):
         raise Missing(f"Tenant {tenant} not found.", "Add the tenant to spec.tenants and apply the spec.")
     stored = repositories.users.get(name)
-    if stored is not None and not can_manage(get_caller(), stored):
+    if stored is None:
+        return User(name)
+    if not can_manage(caller, stored):
         raise Exists(f"The user name {name} is not available.", "Choose another name.")
-    return stored or User(name)
+    if stored.ends_at > now and (stored.role, stored.clusters) != (grantee.role, grantee.clusters):
+        raise Exists(
+            f"Cannot {verb} {name} with different permissions: the user still has a valid certificate as "
+            f"{_describe_role(stored)}.",
+            f"Run `fairlead user revoke {name}` first.",
+        )
+    return stored
 
 
 def _describe_role(user: User) -> str:
@@ -264,13 +369,19 @@ def _describe_role(user: User) -> str:
 
 
 def _build_user_message(user: User, now: float) -> pb.Person:
+    caller = get_caller()
     state = user.get_state(now)
+    creators = user.list_creators(now)
+    warning_seconds = choose_warning_seconds(user.certificates[0].begins_at, user.ends_at) if creators else 0
     return pb.Person(
         name=format_resource_name(USERS, user.name),
         role=user.role,
         clusters=user.clusters,
         state=state,
-        inviter=user.inviter,
+        inviter=user.inviter if can_see_name(caller, user.inviter) else "",
+        is_credential=bool(creators),
+        creators=[name for name in creators if can_see_name(caller, name)],
+        expires_soon=0 < user.ends_at - now < warning_seconds,
         last_seen_time=to_timestamp(user.seen_at),
         expire_time=to_timestamp(user.invitation_ends_at if state == "invited" else user.ends_at),
         revoke_time=to_timestamp(user.revoked_at),

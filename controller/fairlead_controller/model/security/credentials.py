@@ -85,12 +85,16 @@ def choose_warning_seconds(begins_at: float, expires_at: float) -> float:
 
 @dataclass(frozen=True)
 class HeldCertificate:
-    """The certificate of a user's context. `used_at` is its last use after the user received a later certificate."""
+    """The certificate of a user's context. `used_at` is its last use after the user received a later certificate.
+
+    An entry with a `creator` records which user created the certificate as a credential, and so had its private key.
+    """
 
     begins_at: float
     expires_at: float
     is_renewable: bool
     used_at: float = 0.0
+    creator: str = ""
 
     def is_still_used(self, now: float) -> bool:
         """Return whether a replaced certificate is valid and was used recently."""
@@ -103,7 +107,15 @@ def track_certificate(
     """Return a user's certificates after one was issued or used: the last to expire, then replaced ones in use.
 
     A renewal does not prove that the result was saved. A CI job renews a temporary copy, while its secret expires.
+    The entries with a creator come last, and are kept until they expire.
     """
+    created = (item for item in tracked if item.creator and item.expires_at > now)
+    return (*_track_use([item for item in tracked if not item.creator], certificate, now, is_used), *created)
+
+
+def _track_use(
+    tracked: Sequence[HeldCertificate], certificate: HeldCertificate, now: float, is_used: bool
+) -> tuple[HeldCertificate, ...]:
     if not tracked or certificate.expires_at > tracked[0].expires_at:
         return (certificate, *tracked[1:])
     latest, *replaced = tracked

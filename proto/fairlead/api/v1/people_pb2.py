@@ -26,7 +26,7 @@ from fairlead.api.v1 import kubeconfigs_pb2 as fairlead_dot_api_dot_v1_dot_kubec
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/people.proto\x12\x0f\x66\x61irlead.api.v1\x1a!fairlead/api/v1/kubeconfigs.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xec\x01\n\x06Person\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x10\n\x08\x63lusters\x18\x03 \x03(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0f\n\x07inviter\x18\x05 \x01(\t\x12\x32\n\x0elast_seen_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0b\x65xpire_time\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0brevoke_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"X\n\x13InvitePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x10\n\x08\x63lusters\x18\x03 \x03(\t\x12\x13\n\x0bttl_seconds\x18\x04 \x01(\x05\"\x93\x01\n\x14InvitePersonResponse\x12\'\n\x06person\x18\x01 \x01(\x0b\x32\x17.fairlead.api.v1.Person\x12\x12\n\ninvitation\x18\x02 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05notes\x18\x04 \x03(\t\":\n\x11ListPeopleRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"V\n\x12ListPeopleResponse\x12\'\n\x06people\x18\x01 \x03(\x0b\x32\x17.fairlead.api.v1.Person\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"3\n\x13RevokePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06unseen\x18\x02 \x01(\x08\"\xca\x01\n\x14RevokePersonResponse\x12\'\n\x06person\x18\x01 \x01(\x0b\x32\x17.fairlead.api.v1.Person\x12\x13\n\x0b\x65nded_calls\x18\x02 \x01(\x05\x12\x16\n\x0erevoked_tokens\x18\x03 \x03(\t\x12<\n\x11valid_kubeconfigs\x18\x04 \x03(\x0b\x32!.fairlead.api.v1.IssuedKubeconfig\x12\x1e\n\x16\x63redential_ttl_seconds\x18\x05 \x01(\x05\"&\n\x17RenewCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"/\n\x18RenewCertificateResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\"6\n\x17\x41\x63\x63\x65ptInvitationRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\"G\n\x18\x41\x63\x63\x65ptInvitationResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x02 \x01(\t2\x89\x03\n\rPeopleService\x12[\n\x0cInvitePerson\x12$.fairlead.api.v1.InvitePersonRequest\x1a%.fairlead.api.v1.InvitePersonResponse\x12U\n\nListPeople\x12\".fairlead.api.v1.ListPeopleRequest\x1a#.fairlead.api.v1.ListPeopleResponse\x12[\n\x0cRevokePerson\x12$.fairlead.api.v1.RevokePersonRequest\x1a%.fairlead.api.v1.RevokePersonResponse\x12g\n\x10RenewCertificate\x12(.fairlead.api.v1.RenewCertificateRequest\x1a).fairlead.api.v1.RenewCertificateResponse2|\n\x11InvitationService\x12g\n\x10\x41\x63\x63\x65ptInvitation\x12(.fairlead.api.v1.AcceptInvitationRequest\x1a).fairlead.api.v1.AcceptInvitationResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/people.proto\x12\x0f\x66\x61irlead.api.v1\x1a!fairlead/api/v1/kubeconfigs.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xab\x02\n\x06Person\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x10\n\x08\x63lusters\x18\x03 \x03(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0f\n\x07inviter\x18\x05 \x01(\t\x12\x32\n\x0elast_seen_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0b\x65xpire_time\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0brevoke_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x15\n\ris_credential\x18\t \x01(\x08\x12\x10\n\x08\x63reators\x18\n \x03(\t\x12\x14\n\x0c\x65xpires_soon\x18\x0b \x01(\x08\"X\n\x13InvitePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x10\n\x08\x63lusters\x18\x03 \x03(\t\x12\x13\n\x0bttl_seconds\x18\x04 \x01(\x05\"\x93\x01\n\x14InvitePersonResponse\x12\'\n\x06person\x18\x01 \x01(\x0b\x32\x17.fairlead.api.v1.Person\x12\x12\n\ninvitation\x18\x02 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05notes\x18\x04 \x03(\t\"i\n\x17\x43reateCredentialRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x10\n\x08\x63lusters\x18\x03 \x03(\t\x12\x13\n\x0bttl_seconds\x18\x04 \x01(\x05\x12\x0b\n\x03\x63sr\x18\x05 \x01(\x0c\"\xbe\x01\n\x18\x43reateCredentialResponse\x12\'\n\x06person\x18\x01 \x01(\x0b\x32\x17.fairlead.api.v1.Person\x12\x13\n\x0b\x63\x65rtificate\x18\x02 \x01(\t\x12\x11\n\tca_bundle\x18\x03 \x01(\t\x12\x11\n\tendpoints\x18\x04 \x03(\t\x12/\n\x0b\x65xpire_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05notes\x18\x06 \x03(\t\":\n\x11ListPeopleRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"V\n\x12ListPeopleResponse\x12\'\n\x06people\x18\x01 \x03(\x0b\x32\x17.fairlead.api.v1.Person\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"M\n\x13RevokePersonRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06unseen\x18\x02 \x01(\x08\x12\x18\n\x10keep_credentials\x18\x03 \x01(\x08\"\xe7\x01\n\x14RevokePersonResponse\x12\'\n\x06person\x18\x01 \x01(\x0b\x32\x17.fairlead.api.v1.Person\x12\x13\n\x0b\x65nded_calls\x18\x02 \x01(\x05\x12\x16\n\x0erevoked_tokens\x18\x03 \x03(\t\x12<\n\x11valid_kubeconfigs\x18\x04 \x03(\x0b\x32!.fairlead.api.v1.IssuedKubeconfig\x12\x1e\n\x16\x63redential_ttl_seconds\x18\x05 \x01(\x05\x12\x1b\n\x13revoked_credentials\x18\x06 \x03(\t\"&\n\x17RenewCertificateRequest\x12\x0b\n\x03\x63sr\x18\x01 \x01(\x0c\"/\n\x18RenewCertificateResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\"6\n\x17\x41\x63\x63\x65ptInvitationRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\"G\n\x18\x41\x63\x63\x65ptInvitationResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x02 \x01(\t2\xf2\x03\n\rPeopleService\x12[\n\x0cInvitePerson\x12$.fairlead.api.v1.InvitePersonRequest\x1a%.fairlead.api.v1.InvitePersonResponse\x12g\n\x10\x43reateCredential\x12(.fairlead.api.v1.CreateCredentialRequest\x1a).fairlead.api.v1.CreateCredentialResponse\x12U\n\nListPeople\x12\".fairlead.api.v1.ListPeopleRequest\x1a#.fairlead.api.v1.ListPeopleResponse\x12[\n\x0cRevokePerson\x12$.fairlead.api.v1.RevokePersonRequest\x1a%.fairlead.api.v1.RevokePersonResponse\x12g\n\x10RenewCertificate\x12(.fairlead.api.v1.RenewCertificateRequest\x1a).fairlead.api.v1.RenewCertificateResponse2|\n\x11InvitationService\x12g\n\x10\x41\x63\x63\x65ptInvitation\x12(.fairlead.api.v1.AcceptInvitationRequest\x1a).fairlead.api.v1.AcceptInvitationResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,29 +34,33 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.people_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PERSON']._serialized_start=118
-  _globals['_PERSON']._serialized_end=354
-  _globals['_INVITEPERSONREQUEST']._serialized_start=356
-  _globals['_INVITEPERSONREQUEST']._serialized_end=444
-  _globals['_INVITEPERSONRESPONSE']._serialized_start=447
-  _globals['_INVITEPERSONRESPONSE']._serialized_end=594
-  _globals['_LISTPEOPLEREQUEST']._serialized_start=596
-  _globals['_LISTPEOPLEREQUEST']._serialized_end=654
-  _globals['_LISTPEOPLERESPONSE']._serialized_start=656
-  _globals['_LISTPEOPLERESPONSE']._serialized_end=742
-  _globals['_REVOKEPERSONREQUEST']._serialized_start=744
-  _globals['_REVOKEPERSONREQUEST']._serialized_end=795
-  _globals['_REVOKEPERSONRESPONSE']._serialized_start=798
-  _globals['_REVOKEPERSONRESPONSE']._serialized_end=1000
-  _globals['_RENEWCERTIFICATEREQUEST']._serialized_start=1002
-  _globals['_RENEWCERTIFICATEREQUEST']._serialized_end=1040
-  _globals['_RENEWCERTIFICATERESPONSE']._serialized_start=1042
-  _globals['_RENEWCERTIFICATERESPONSE']._serialized_end=1089
-  _globals['_ACCEPTINVITATIONREQUEST']._serialized_start=1091
-  _globals['_ACCEPTINVITATIONREQUEST']._serialized_end=1145
-  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_start=1147
-  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_end=1218
-  _globals['_PEOPLESERVICE']._serialized_start=1221
-  _globals['_PEOPLESERVICE']._serialized_end=1614
-  _globals['_INVITATIONSERVICE']._serialized_start=1616
-  _globals['_INVITATIONSERVICE']._serialized_end=1740
+  _globals['_PERSON']._serialized_end=417
+  _globals['_INVITEPERSONREQUEST']._serialized_start=419
+  _globals['_INVITEPERSONREQUEST']._serialized_end=507
+  _globals['_INVITEPERSONRESPONSE']._serialized_start=510
+  _globals['_INVITEPERSONRESPONSE']._serialized_end=657
+  _globals['_CREATECREDENTIALREQUEST']._serialized_start=659
+  _globals['_CREATECREDENTIALREQUEST']._serialized_end=764
+  _globals['_CREATECREDENTIALRESPONSE']._serialized_start=767
+  _globals['_CREATECREDENTIALRESPONSE']._serialized_end=957
+  _globals['_LISTPEOPLEREQUEST']._serialized_start=959
+  _globals['_LISTPEOPLEREQUEST']._serialized_end=1017
+  _globals['_LISTPEOPLERESPONSE']._serialized_start=1019
+  _globals['_LISTPEOPLERESPONSE']._serialized_end=1105
+  _globals['_REVOKEPERSONREQUEST']._serialized_start=1107
+  _globals['_REVOKEPERSONREQUEST']._serialized_end=1184
+  _globals['_REVOKEPERSONRESPONSE']._serialized_start=1187
+  _globals['_REVOKEPERSONRESPONSE']._serialized_end=1418
+  _globals['_RENEWCERTIFICATEREQUEST']._serialized_start=1420
+  _globals['_RENEWCERTIFICATEREQUEST']._serialized_end=1458
+  _globals['_RENEWCERTIFICATERESPONSE']._serialized_start=1460
+  _globals['_RENEWCERTIFICATERESPONSE']._serialized_end=1507
+  _globals['_ACCEPTINVITATIONREQUEST']._serialized_start=1509
+  _globals['_ACCEPTINVITATIONREQUEST']._serialized_end=1563
+  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_start=1565
+  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_end=1636
+  _globals['_PEOPLESERVICE']._serialized_start=1639
+  _globals['_PEOPLESERVICE']._serialized_end=2137
+  _globals['_INVITATIONSERVICE']._serialized_start=2139
+  _globals['_INVITATIONSERVICE']._serialized_end=2263
 # @@protoc_insertion_point(module_scope)

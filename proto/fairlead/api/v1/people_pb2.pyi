@@ -34,19 +34,28 @@ class Person(_message.Message):
     LAST_SEEN_TIME_FIELD_NUMBER: _builtins.int
     EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     REVOKE_TIME_FIELD_NUMBER: _builtins.int
+    IS_CREDENTIAL_FIELD_NUMBER: _builtins.int
+    CREATORS_FIELD_NUMBER: _builtins.int
+    EXPIRES_SOON_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the user, in the format `people/NAME`."""
     role: _builtins.str
-    """The role of the user: `viewer`, `operator` or `admin`. If the user's certificates have different roles, this is the
+    """The role of the user, as in `InvitePersonRequest`. If the user's certificates have different roles, this is the
     highest role.
     """
     state: _builtins.str
     """The state of the user: `invited`, `active`, `ended` (expired) or `revoked`."""
     inviter: _builtins.str
-    """The user who created the invitation. Empty if the certificate was issued on the controller host."""
+    """The user who created the invitation or the latest credential. Empty if the certificate was issued on the controller
+    host. A tenant's admin sees only the names of members.
+    """
+    is_credential: _builtins.bool
+    """Whether the user has a valid certificate from `CreateCredential`."""
+    expires_soon: _builtins.bool
+    """Whether the credential expires soon and should be rotated."""
     @_builtins.property
     def clusters(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The names of the clusters that the role is limited to. Empty if the role applies to the whole fleet."""
+        """The clusters or the tenant that the role is limited to. Empty if the role applies to the whole fleet."""
 
     @_builtins.property
     def last_seen_time(self) -> _timestamp_pb2.Timestamp:
@@ -60,6 +69,12 @@ class Person(_message.Message):
     def revoke_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the user was revoked. Unset if the user is not revoked."""
 
+    @_builtins.property
+    def creators(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The users who created those certificates, and therefore had their private keys. A tenant's admin sees only the
+        names of members.
+        """
+
     def __init__(
         self,
         *,
@@ -71,10 +86,13 @@ class Person(_message.Message):
         last_seen_time: _timestamp_pb2.Timestamp | None = ...,
         expire_time: _timestamp_pb2.Timestamp | None = ...,
         revoke_time: _timestamp_pb2.Timestamp | None = ...,
+        is_credential: _builtins.bool = ...,
+        creators: _abc.Iterable[_builtins.str] | None = ...,
+        expires_soon: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time", "last_seen_time", b"last_seen_time", "revoke_time", b"revoke_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clusters", b"clusters", "expire_time", b"expire_time", "inviter", b"inviter", "last_seen_time", b"last_seen_time", "name", b"name", "revoke_time", b"revoke_time", "role", b"role", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clusters", b"clusters", "creators", b"creators", "expire_time", b"expire_time", "expires_soon", b"expires_soon", "inviter", b"inviter", "is_credential", b"is_credential", "last_seen_time", b"last_seen_time", "name", b"name", "revoke_time", b"revoke_time", "role", b"role", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -91,14 +109,20 @@ class InvitePersonRequest(_message.Message):
     CLUSTERS_FIELD_NUMBER: _builtins.int
     TTL_SECONDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
-    """The resource name of the user, in the format `people/NAME`."""
+    """The resource name of the user, in the format `people/NAME`. A tenant's member is named `NAME@TENANT.CLUSTER`, and
+    the controller adds that suffix.
+    """
     role: _builtins.str
-    """The role to grant: `viewer`, `operator` or `admin`."""
+    """The role to grant: `viewer`, `planner`, `operator`, `admin`, `tenant-read-only`, `tenant-developer` or
+    `tenant-admin`.
+    """
     ttl_seconds: _builtins.int
     """The lifetime of the invitation, in seconds. Default: 1 day. Maximum: 7 days."""
     @_builtins.property
     def clusters(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The names of the clusters that the role is limited to. Empty if the role applies to the whole fleet."""
+        """The names of the clusters that the role is limited to. Empty if the role applies to the whole fleet. A tenant role
+        requires one entry in the format `CLUSTER/TENANT`.
+        """
 
     def __init__(
         self,
@@ -155,6 +179,98 @@ class InvitePersonResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___InvitePersonResponse: _TypeAlias = InvitePersonResponse  # noqa: Y015
+
+@_typing.final
+class CreateCredentialRequest(_message.Message):
+    """Request message for `PeopleService.CreateCredential`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ROLE_FIELD_NUMBER: _builtins.int
+    CLUSTERS_FIELD_NUMBER: _builtins.int
+    TTL_SECONDS_FIELD_NUMBER: _builtins.int
+    CSR_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The resource name of the credential's user, as in `InvitePersonRequest`."""
+    role: _builtins.str
+    """The role to grant, as in `InvitePersonRequest`."""
+    ttl_seconds: _builtins.int
+    """The lifetime of the certificate, in seconds. Default: 90 days. Maximum: 365 days. If the caller's own certificate
+    cannot be renewed, the new certificate expires with it at the latest.
+    """
+    csr: _builtins.bytes
+    """A DER-encoded PKCS #10 certificate signing request (CSR). The private key stays with the caller."""
+    @_builtins.property
+    def clusters(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The clusters or the tenant that the role is limited to, as in `InvitePersonRequest`."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        role: _builtins.str = ...,
+        clusters: _abc.Iterable[_builtins.str] | None = ...,
+        ttl_seconds: _builtins.int = ...,
+        csr: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clusters", b"clusters", "csr", b"csr", "name", b"name", "role", b"role", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateCredentialRequest: _TypeAlias = CreateCredentialRequest  # noqa: Y015
+
+@_typing.final
+class CreateCredentialResponse(_message.Message):
+    """Response message for `PeopleService.CreateCredential`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PERSON_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
+    CA_BUNDLE_FIELD_NUMBER: _builtins.int
+    ENDPOINTS_FIELD_NUMBER: _builtins.int
+    EXPIRE_TIME_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    certificate: _builtins.str
+    """The client certificate followed by the fleet CA certificate, in PEM format."""
+    ca_bundle: _builtins.str
+    """The fleet CA certificates to trust, in PEM format. There are two during a rotation of the fleet CA."""
+    @_builtins.property
+    def person(self) -> Global___Person:
+        """The credential's user."""
+
+    @_builtins.property
+    def endpoints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The fleet endpoints, to which API clients connect, in the format `HOST:PORT`."""
+
+    @_builtins.property
+    def expire_time(self) -> _timestamp_pb2.Timestamp:
+        """The time when the certificate expires."""
+
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Notes about the credential, for example that an earlier certificate remains valid."""
+
+    def __init__(
+        self,
+        *,
+        person: Global___Person | None = ...,
+        certificate: _builtins.str = ...,
+        ca_bundle: _builtins.str = ...,
+        endpoints: _abc.Iterable[_builtins.str] | None = ...,
+        expire_time: _timestamp_pb2.Timestamp | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time", "person", b"person"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_bundle", b"ca_bundle", "certificate", b"certificate", "endpoints", b"endpoints", "expire_time", b"expire_time", "notes", b"notes", "person", b"person"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateCredentialResponse: _TypeAlias = CreateCredentialResponse  # noqa: Y015
 
 @_typing.final
 class ListPeopleRequest(_message.Message):
@@ -218,21 +334,25 @@ class RevokePersonRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     UNSEEN_FIELD_NUMBER: _builtins.int
+    KEEP_CREDENTIALS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the user, in the format `people/NAME`."""
     unseen: _builtins.bool
     """Whether to revoke the name even if `ListPeople` does not list it. Certificates issued by older controllers are
     listed only after their first use.
     """
+    keep_credentials: _builtins.bool
+    """Whether the credentials that the user created stay valid. By default, they are revoked too."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         unseen: _builtins.bool = ...,
+        keep_credentials: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "unseen", b"unseen"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_credentials", b"keep_credentials", "name", b"name", "unseen", b"unseen"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -249,6 +369,7 @@ class RevokePersonResponse(_message.Message):
     REVOKED_TOKENS_FIELD_NUMBER: _builtins.int
     VALID_KUBECONFIGS_FIELD_NUMBER: _builtins.int
     CREDENTIAL_TTL_SECONDS_FIELD_NUMBER: _builtins.int
+    REVOKED_CREDENTIALS_FIELD_NUMBER: _builtins.int
     ended_calls: _builtins.int
     """The number of the user's open calls that were terminated."""
     credential_ttl_seconds: _builtins.int
@@ -267,6 +388,10 @@ class RevokePersonResponse(_message.Message):
     def valid_kubeconfigs(self) -> _containers.RepeatedCompositeFieldContainer[_kubeconfigs_pb2.IssuedKubeconfig]:
         """The static kubeconfigs that were issued for or requested by the user and remain valid, newest first."""
 
+    @_builtins.property
+    def revoked_credentials(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The resource names of the user's credentials that were revoked, in the format `people/NAME`."""
+
     def __init__(
         self,
         *,
@@ -275,10 +400,11 @@ class RevokePersonResponse(_message.Message):
         revoked_tokens: _abc.Iterable[_builtins.str] | None = ...,
         valid_kubeconfigs: _abc.Iterable[_kubeconfigs_pb2.IssuedKubeconfig] | None = ...,
         credential_ttl_seconds: _builtins.int = ...,
+        revoked_credentials: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["person", b"person"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_ttl_seconds", b"credential_ttl_seconds", "ended_calls", b"ended_calls", "person", b"person", "revoked_tokens", b"revoked_tokens", "valid_kubeconfigs", b"valid_kubeconfigs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_ttl_seconds", b"credential_ttl_seconds", "ended_calls", b"ended_calls", "person", b"person", "revoked_credentials", b"revoked_credentials", "revoked_tokens", b"revoked_tokens", "valid_kubeconfigs", b"valid_kubeconfigs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -40,6 +40,11 @@ class PeopleServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_people__pb2.InvitePersonRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_people__pb2.InvitePersonResponse.FromString,
                 _registered_method=True)
+        self.CreateCredential = channel.unary_unary(
+                '/fairlead.api.v1.PeopleService/CreateCredential',
+                request_serializer=fairlead_dot_api_dot_v1_dot_people__pb2.CreateCredentialRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_people__pb2.CreateCredentialResponse.FromString,
+                _registered_method=True)
         self.ListPeople = channel.unary_unary(
                 '/fairlead.api.v1.PeopleService/ListPeople',
                 request_serializer=fairlead_dot_api_dot_v1_dot_people__pb2.ListPeopleRequest.SerializeToString,
@@ -62,14 +67,22 @@ class PeopleServiceServicer:
     """
 
     def InvitePerson(self, request, context):
-        """Creates a single-use invitation for a user.
+        """Creates a single-use invitation for a user. A credential from `CreateCredential` cannot call this method.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CreateCredential(self, request, context):
+        """Issues a client certificate with a fixed lifetime for a program, such as a CI job. To rotate it, repeat the request
+        with a new key. The earlier certificate stays valid until it expires. A credential cannot call this method.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListPeople(self, request, context):
-        """Lists all known users.
+        """Lists all known users. A tenant's admin gets only that tenant's members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -77,7 +90,7 @@ class PeopleServiceServicer:
 
     def RevokePerson(self, request, context):
         """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
-        calls.
+        calls. Also revokes the credentials that the user created.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -85,7 +98,7 @@ class PeopleServiceServicer:
 
     def RenewCertificate(self, request, context):
         """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
-        from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
+        from single sign-on, `CreateCredential` or `fairlead-controller admin-cert --ttl` cannot be renewed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -98,6 +111,11 @@ def add_PeopleServiceServicer_to_server(servicer, server):
                     servicer.InvitePerson,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_people__pb2.InvitePersonRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_people__pb2.InvitePersonResponse.SerializeToString,
+            ),
+            'CreateCredential': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateCredential,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_people__pb2.CreateCredentialRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_people__pb2.CreateCredentialResponse.SerializeToString,
             ),
             'ListPeople': grpc.unary_unary_rpc_method_handler(
                     servicer.ListPeople,
@@ -143,6 +161,33 @@ class PeopleService:
             '/fairlead.api.v1.PeopleService/InvitePerson',
             fairlead_dot_api_dot_v1_dot_people__pb2.InvitePersonRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_people__pb2.InvitePersonResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateCredential(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.PeopleService/CreateCredential',
+            fairlead_dot_api_dot_v1_dot_people__pb2.CreateCredentialRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_people__pb2.CreateCredentialResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -34,16 +34,20 @@ class PeopleServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> PeopleServiceAsyncStub: ...
     InvitePerson: _grpc.UnaryUnaryMultiCallable[_people_pb2.InvitePersonRequest, _people_pb2.InvitePersonResponse]
-    """Creates a single-use invitation for a user."""
+    """Creates a single-use invitation for a user. A credential from `CreateCredential` cannot call this method."""
+    CreateCredential: _grpc.UnaryUnaryMultiCallable[_people_pb2.CreateCredentialRequest, _people_pb2.CreateCredentialResponse]
+    """Issues a client certificate with a fixed lifetime for a program, such as a CI job. To rotate it, repeat the request
+    with a new key. The earlier certificate stays valid until it expires. A credential cannot call this method.
+    """
     ListPeople: _grpc.UnaryUnaryMultiCallable[_people_pb2.ListPeopleRequest, _people_pb2.ListPeopleResponse]
-    """Lists all known users."""
+    """Lists all known users. A tenant's admin gets only that tenant's members."""
     RevokePerson: _grpc.UnaryUnaryMultiCallable[_people_pb2.RevokePersonRequest, _people_pb2.RevokePersonResponse]
     """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
-    calls.
+    calls. Also revokes the credentials that the user created.
     """
     RenewCertificate: _grpc.UnaryUnaryMultiCallable[_people_pb2.RenewCertificateRequest, _people_pb2.RenewCertificateResponse]
     """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
-    from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
+    from single sign-on, `CreateCredential` or `fairlead-controller admin-cert --ttl` cannot be renewed.
     """
 
 @_typing.type_check_only
@@ -52,16 +56,20 @@ class PeopleServiceAsyncStub(PeopleServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     InvitePerson: _aio.UnaryUnaryMultiCallable[_people_pb2.InvitePersonRequest, _people_pb2.InvitePersonResponse]  # type: ignore[assignment]
-    """Creates a single-use invitation for a user."""
+    """Creates a single-use invitation for a user. A credential from `CreateCredential` cannot call this method."""
+    CreateCredential: _aio.UnaryUnaryMultiCallable[_people_pb2.CreateCredentialRequest, _people_pb2.CreateCredentialResponse]  # type: ignore[assignment]
+    """Issues a client certificate with a fixed lifetime for a program, such as a CI job. To rotate it, repeat the request
+    with a new key. The earlier certificate stays valid until it expires. A credential cannot call this method.
+    """
     ListPeople: _aio.UnaryUnaryMultiCallable[_people_pb2.ListPeopleRequest, _people_pb2.ListPeopleResponse]  # type: ignore[assignment]
-    """Lists all known users."""
+    """Lists all known users. A tenant's admin gets only that tenant's members."""
     RevokePerson: _aio.UnaryUnaryMultiCallable[_people_pb2.RevokePersonRequest, _people_pb2.RevokePersonResponse]  # type: ignore[assignment]
     """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
-    calls.
+    calls. Also revokes the credentials that the user created.
     """
     RenewCertificate: _aio.UnaryUnaryMultiCallable[_people_pb2.RenewCertificateRequest, _people_pb2.RenewCertificateResponse]  # type: ignore[assignment]
     """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
-    from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
+    from single sign-on, `CreateCredential` or `fairlead-controller admin-cert --ttl` cannot be renewed.
     """
 
 class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -73,7 +81,17 @@ class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _people_pb2.InvitePersonRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_people_pb2.InvitePersonResponse, _abc.Awaitable[_people_pb2.InvitePersonResponse]]:
-        """Creates a single-use invitation for a user."""
+        """Creates a single-use invitation for a user. A credential from `CreateCredential` cannot call this method."""
+
+    @_abc_1.abstractmethod
+    def CreateCredential(
+        self,
+        request: _people_pb2.CreateCredentialRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_people_pb2.CreateCredentialResponse, _abc.Awaitable[_people_pb2.CreateCredentialResponse]]:
+        """Issues a client certificate with a fixed lifetime for a program, such as a CI job. To rotate it, repeat the request
+        with a new key. The earlier certificate stays valid until it expires. A credential cannot call this method.
+        """
 
     @_abc_1.abstractmethod
     def ListPeople(
@@ -81,7 +99,7 @@ class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _people_pb2.ListPeopleRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_people_pb2.ListPeopleResponse, _abc.Awaitable[_people_pb2.ListPeopleResponse]]:
-        """Lists all known users."""
+        """Lists all known users. A tenant's admin gets only that tenant's members."""
 
     @_abc_1.abstractmethod
     def RevokePerson(
@@ -90,7 +108,7 @@ class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_people_pb2.RevokePersonResponse, _abc.Awaitable[_people_pb2.RevokePersonResponse]]:
         """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's open
-        calls.
+        calls. Also revokes the credentials that the user created.
         """
 
     @_abc_1.abstractmethod
@@ -100,7 +118,7 @@ class PeopleServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_people_pb2.RenewCertificateResponse, _abc.Awaitable[_people_pb2.RenewCertificateResponse]]:
         """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A certificate
-        from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed.
+        from single sign-on, `CreateCredential` or `fairlead-controller admin-cert --ttl` cannot be renewed.
         """
 
 def add_PeopleServiceServicer_to_server(servicer: PeopleServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
