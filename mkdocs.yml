@@ -59,6 +59,7 @@ nav:
       - guides/uninstall.md
   - Secure:
       - guides/access.md
+      - guides/ci.md
       - guides/security.md
       - guides/firewall.md
       - guides/pod-encryption.md

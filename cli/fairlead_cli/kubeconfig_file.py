@@ -15,6 +15,7 @@ from typing import Any
 import yaml
 
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.util.config_paths import get_home
 from fairlead_wire.util.text_files import read_text
 
 Kubeconfig = dict[str, Any]
@@ -165,7 +166,7 @@ def _is_list_of_maps(value: object) -> bool:
 def get_default_path(environment: Mapping[str, str] = os.environ) -> Path:
     """Return the file that kubectl would write to: the first one in KUBECONFIG, or else ~/.kube/config."""
     paths = [part for part in environment.get("KUBECONFIG", "").split(os.pathsep) if part]
-    return Path(paths[0]) if paths else Path.home() / ".kube" / "config"
+    return Path(paths[0]) if paths else get_home() / ".kube" / "config"
 
 
 def dump_kubeconfig(content: Kubeconfig) -> str:

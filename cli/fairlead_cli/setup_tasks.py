@@ -56,7 +56,7 @@ async def _has_web_session(client: Client, cluster: clusters_pb2.Cluster) -> boo
 async def _has_second_admin(client: Client, cluster: clusters_pb2.Cluster) -> bool:
     """Return whether two users are admins of the whole fleet, or an identity provider decides who is."""
     users = await client.pages(client.people.ListPeople, people_pb2.ListPeopleRequest(), "people")
-    admins = [user for user in users if user.role == "admin" and not user.clusters]
+    admins = [user for user in users if user.role == "admin" and not (user.clusters or user.is_credential)]
     if sum(user.state in ("active", "invited") for user in admins) > 1:
         return True
     return bool((await client.call(client.sso.GetSsoSettings, sso_pb2.GetSsoSettingsRequest())).HasField("settings"))

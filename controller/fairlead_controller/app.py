@@ -51,6 +51,7 @@ class UserRole(StrEnum):
     ADMIN = "admin"
     OPERATOR = "operator"
     VIEWER = "viewer"
+    PLANNER = "planner"
 
 
 class LogFormatChoice(StrEnum):

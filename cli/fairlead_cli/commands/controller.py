@@ -223,7 +223,7 @@ def issue_context(
     context_file: Annotated[
         str, typer.Option(metavar="FILE", help="File to write the context (address and credentials) to.")
     ],
-    role: Annotated[Literal["admin", "operator", "viewer"], typer.Option(help="Role to grant.")] = "admin",
+    role: Annotated[Literal["admin", "operator", "planner", "viewer"], typer.Option(help="Role to grant.")] = "admin",
     saved_name: Annotated[
         str, typer.Option("--context-name", metavar="NAME", help="Name of the context. Default: the name of the file.")
     ] = "",

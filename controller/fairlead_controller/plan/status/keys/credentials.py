@@ -20,7 +20,10 @@ from fairlead_wire.security.sso import is_sso_name
 
 CREDENTIALS = "credentials"
 SHORT_SERIAL_LENGTH = 8
-_NEW_CONTEXT = "`fairlead controller --host HOST admin-cert --name {user} --context-file FILE` with its `--role`"
+_NEW_CONTEXT = (
+    "`fairlead user create {user} --out FILE` with its role and scope, or `fairlead controller --host HOST admin-cert "
+    "--name {user} --context-file FILE` with its `--role`"
+)
 _RENEW_CONTEXT = (
     "Run `fairlead status` with a writable copy of the context, and replace all other copies. If the user no longer "
     "needs access, run `fairlead user revoke {user}`."
