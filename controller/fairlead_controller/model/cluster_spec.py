@@ -528,6 +528,11 @@ class Security(_Part):
 
 
 _Cpu = Annotated[str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(_coerce_to_str)]
+UNLIMITED = "unlimited"
+_Scratch = Annotated[str, Field(pattern=r"^(unlimited|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$")]
+_ObjectSize = Annotated[str, Field(pattern=r"^(unlimited|[1-9][0-9]{1,2}Ki)$")]
+_BitRate = Annotated[str, Field(pattern=r"^[1-9][0-9]{0,3}[MG]$")]
+_PriorityClass = Annotated[str, Field(pattern=DOMAIN_PATTERN, max_length=253)]
 
 
 class NamespaceQuota(_Part):
@@ -537,6 +542,7 @@ class NamespaceQuota(_Part):
     memory: Bytes | None = None
     storage: Bytes | None = None
     pods: Count | None = None
+    scratch: Bytes | None = None
 
 
 class TenantOperator(_Part):
@@ -567,6 +573,15 @@ class Tenant(_Part):
         default_factory=dict, max_length=20, exclude_if=lambda value: not value
     )
     images: Bytes = Field(default="5Gi", exclude_if=lambda value: value == "5Gi")
+    scratch: _Scratch | None = Field(default=None, exclude_if=lambda value: value is None)
+    max_object_size: _ObjectSize | None = Field(default=None, exclude_if=lambda value: value is None)
+    priority_classes: tuple[_PriorityClass, ...] = Field(default=(), max_length=50, exclude_if=lambda value: not value)
+    user_namespaces: bool = Field(default=False, exclude_if=lambda value: not value)
+    bandwidth: _BitRate | None = Field(default=None, exclude_if=lambda value: value is None)
+
+    def list_unset_limits(self) -> list[str]:
+        """Return the omitted fields whose defaults apply only to new tenants."""
+        return [field for field in ("scratch", "max_object_size") if getattr(self, field) is None]
 
 
 class ManifestEntry(_Part):
@@ -624,6 +639,11 @@ class ClusterConfig(_Part):
             for name, tenant in self.tenants.items()
             for namespace in (name, *(f"{name}-{suffix}" for suffix in tenant.namespaces))
         }
+
+    @property
+    def limits_bandwidth(self) -> bool:
+        """Whether any tenant needs the bandwidth CNI plugin."""
+        return any(tenant.bandwidth for tenant in self.tenants.values())
 
     @property
     def upgrade_options(self) -> UpgradeOptions:

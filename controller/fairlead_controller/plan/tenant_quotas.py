@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.cluster_spec import ClusterConfig, Tenant
+from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig, Tenant
 from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_wire.errors import Problem
 
-_UNITS = {"cpu": "m", "memory": "Mi", "storage": "Mi", "pods": ""}
+_UNITS = {"cpu": "m", "memory": "Mi", "storage": "Mi", "pods": "", "scratch": "Mi"}
 """The unit in which each quota is divided."""
 
 
@@ -25,10 +25,11 @@ def divide_quota(name: str, tenant: Tenant) -> dict[str, Tenant]:
     """Return the settings of one tenant's namespaces. The first has the remaining quota, and all LoadBalancers."""
     if not tenant.namespaces:
         return {name: tenant}
-    parts = {key: _divide(tenant, key) for key in _UNITS}
+    units = _select_units(tenant)
+    parts = {key: _divide(tenant, key) for key in units}
     settings = {}
     for index, namespace in enumerate((name, *(f"{name}-{suffix}" for suffix in tenant.namespaces))):
-        quota = {key: f"{parts[key][index]}{unit}" if unit else parts[key][index] for key, unit in _UNITS.items()}
+        quota = {key: f"{parts[key][index]}{unit}" if unit else parts[key][index] for key, unit in units.items()}
         load_balancers = 0 if index else tenant.load_balancers
         settings[namespace] = tenant.model_copy(update={**quota, "load_balancers": load_balancers, "namespaces": {}})
     return settings
@@ -37,13 +38,24 @@ def divide_quota(name: str, tenant: Tenant) -> dict[str, Tenant]:
 def check_quota_parts(spec: ClusterConfig) -> Iterator[Problem]:
     """Yield a problem for each quota that a tenant's additional namespaces exceed."""
     for name, tenant in spec.tenants.items():
-        for key in _UNITS if tenant.namespaces else ():
+        units = _select_units(tenant)
+        if "scratch" not in units and any(quota.scratch for quota in tenant.namespaces.values()):
+            yield Problem(
+                f"spec.tenants.{name}.scratch",
+                "must be a size, because a namespace has a part of it. Set it, such as 40Gi.",
+            )
+        for key in units if tenant.namespaces else ():
             if _divide(tenant, key)[0] < 0:
                 yield Problem(
                     f"spec.tenants.{name}.namespaces",
                     f"together have more than the tenant's `{key}` of {getattr(tenant, key)}. Lower their `{key}`, or "
                     "raise the tenant's.",
                 )
+
+
+def _select_units(tenant: Tenant) -> dict[str, str]:
+    """Return the quotas to divide. The default scratch quota instead follows from each namespace's `pods`."""
+    return {key: unit for key, unit in _UNITS.items() if getattr(tenant, key) not in (None, UNLIMITED)}
 
 
 def _divide(tenant: Tenant, key: str) -> list[int]:

@@ -439,7 +439,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
     "NamespaceQuota": {
         key: f"The namespace's part of the tenant's `{key}`. If omitted, it is that quota divided by the number of the "
         "tenant's namespaces."
-        for key in ("cpu", "memory", "storage", "pods")
+        for key in ("cpu", "memory", "storage", "pods", "scratch")
     },
     "Tenant": {
         "namespaces": (
@@ -447,6 +447,24 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "network isolation and a part of the quota. The tenant's first namespace keeps the rest."
         ),
         "images": "Image quota: the maximum total size of the images that the tenant's members push.",
+        "scratch": (
+            "Ephemeral storage quota: the maximum sum of the pods' `ephemeral-storage` limits, or `unlimited`. A "
+            "container's default limit is 1Gi. If omitted, the quota is 2Gi times `pods`, but a tenant that has no "
+            "quota stays unlimited."
+        ),
+        "maxObjectSize": (
+            "Maximum size of the data in each Secret and ConfigMap, from `10Ki` to `999Ki`, or `unlimited` for "
+            "Kubernetes' limit of 1Mi. If omitted, it is 256Ki, but a tenant that has no limit stays unlimited."
+        ),
+        "priorityClasses": "PriorityClasses that the tenant's pods can use, in addition to a `globalDefault` class.",
+        "userNamespaces": (
+            "Whether new pods run in user namespaces (`hostUsers: false`). Requires containerd and Linux 6.3 on all "
+            "nodes. Such pods cannot mount NFS volumes."
+        ),
+        "bandwidth": (
+            "Bandwidth limit of each new pod in each direction, in bits per second, such as `100M` or `1G`. A custom "
+            "CNI must support Kubernetes' bandwidth annotations."
+        ),
         "admins": (
             "Users who can manage workloads in the tenant's namespace. Create a kubeconfig for each with "
             "`fairlead kubeconfig CLUSTER --tenant TENANT --user USER`. Removing a user from the list revokes the "

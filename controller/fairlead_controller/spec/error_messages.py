@@ -238,6 +238,17 @@ _ADVICE_BY_PATH: Mapping[str, str] = {
     "spec.tenants.*.domains.*": f"{_DOMAIN_ADVICE} Subdomains are included automatically.",
     "spec.tenants.*.tlsSecrets": "Use true or false.",
     "spec.tenants.*.runtime": "Use a runtime name from `docker info`, such as runsc.",
+    "spec.tenants.*.images": "Use a quantity with a unit, such as 5Gi.",
+    "spec.tenants.*.namespaces.*.scratch": "Use a quantity with a unit, such as 10Gi.",
+    "spec.tenants.*.scratch": "Use a quantity with a unit, such as 40Gi, or use unlimited.",
+    "spec.tenants.*.maxObjectSize": "Use a size from 10Ki to 999Ki, or use unlimited.",
+    "spec.tenants.*.priorityClasses*": "Use a list of at most 50 PriorityClass names, such as [batch].",
+    "spec.tenants.*.userNamespaces": "Use true or false.",
+    "spec.tenants.*.bandwidth": "Use bits per second with the unit M or G, such as 100M.",
+    "spec.tenants.*.pods": "Use a number of pods, such as 20.",
+    "spec.tenants.*.namespaces*": "Use a map of at most 20 suffixes, such as {staging: {cpu: 1}, test: {}}.",
+    "spec.tenantOperators.*.resources*": "Use a list of PLURAL.GROUP or *.GROUP, such as ['*.postgresql.cnpg.io'].",
+    "spec.tenantOperators*": "Use a map by namespace, such as {cnpg-system: {resources: ['*.postgresql.cnpg.io']}}.",
 }
 
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from fairlead_controller.model.cluster_spec import ClusterConfig
+from pydantic.alias_generators import to_camel
+
+from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.spec.parse import parse_fields
 from fairlead_wire.errors import Invalid
@@ -25,7 +27,16 @@ def find_inherited_protections(spec_yaml: str, config: ClusterConfig) -> dict[tu
         settings[("security",)] = config.security.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     if config.addons.network_policies is not None and submitted.addons.network_policies is None:
         settings["addons", "networkPolicies"] = config.addons.network_policies.enabled
+    for name, tenant in submitted.tenants.items():
+        for field in tenant.list_unset_limits():
+            if name in config.tenants and getattr(config.tenants[name], field) == UNLIMITED:
+                settings["tenants", name, to_camel(field)] = UNLIMITED
     return settings
+
+
+def has_unlimited_tenants(config: ClusterConfig) -> bool:
+    """Return whether a tenant lacks a default limit, which it may have inherited."""
+    return any(UNLIMITED in (tenant.scratch, tenant.max_object_size) for tenant in config.tenants.values())
 
 
 def list_inherited_settings(cluster: Cluster, spec_yaml: str) -> list[str]:
@@ -33,7 +44,7 @@ def list_inherited_settings(cluster: Cluster, spec_yaml: str) -> list[str]:
     config = cluster.spec.spec
     may_inherit_security = config.security is not None and not cluster.born_secure
     may_inherit_policies = config.addons.network_policies is not None and not cluster.born_with_addons
-    if not may_inherit_security and not may_inherit_policies:
+    if not may_inherit_security and not may_inherit_policies and not has_unlimited_tenants(config):
         return []
     inherited = find_inherited_protections(spec_yaml, config)
     return [f"spec.{'.'.join(path)}: {json.dumps(value)}" for path, value in inherited.items()]

@@ -187,6 +187,25 @@ def test_tls_secrets_of_tenants_are_named_by_the_first_plan_after_an_upgrade(fai
     assert [(impact["kind"], impact["subject"]) for impact in impacts] == [("access-remains", "ingress/team/own")]
 
 
+def test_existing_tenant_stays_unlimited_after_an_upgrade_and_an_undo(fairlead, spec, agent, monkeypatch):
+    def plan():
+        return json.loads(fairlead("plan", "-f", "cluster.yaml", "-o", "json").out)
+
+    spec.write_text(f"{SPEC}  {TEAM}\n")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(planning, "LATEST_EDITION", Edition.RECORDED_VERSIONS)
+        assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    agent.objects = {"deployments": [make_deployment("team/web", priorityClassName="urgent")]}
+    for _ in range(2):
+        first = plan()
+        assert [impact["kind"] for impact in first["impacts"]] == ["workload-rejected"]
+        assert any("`scratch`" in note for note in first["notes"])
+        assert fairlead("apply", "-f", "cluster.yaml").code == 0
+        assert plan()["unchanged"]
+        assert "spec.tenants.team.scratch" in fairlead("cluster", "show", "lab", "-o", "json").out
+        assert fairlead("rollout", "undo", "lab", "--yes").code == 0
+
+
 @pytest.mark.parametrize(
     ("tenant", "expected"), [("team", {("access-remains", "ingress/team/own")}), ("trusted", set())]
 )

@@ -20,7 +20,7 @@ from fairlead_controller.pki.key_rings import read_rings
 from fairlead_controller.plan.desired.addons.manifests import list_manifest_files
 from fairlead_controller.plan.desired.helm_releases import read_chart
 from fairlead_controller.spec.documents import set_field
-from fairlead_controller.spec.inherited_protections import find_inherited_protections
+from fairlead_controller.spec.inherited_protections import find_inherited_protections, has_unlimited_tenants
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, RELEASE_FILE_PREFIX
 from fairlead_wire.kubernetes.spec_yaml import load_spec_document
@@ -57,7 +57,7 @@ def _render_spec_files(cluster: Cluster, spec_yaml: str) -> dict[str, bytes]:
     """
     config = cluster.spec.spec
     may_inherit = config.security is not None or config.addons.network_policies is not None
-    if not cluster.files and not may_inherit:
+    if not cluster.files and not may_inherit and not has_unlimited_tenants(config):
         return {"cluster.yaml": spec_yaml.encode()}
     inherited = find_inherited_protections(spec_yaml, config)
     if not cluster.files and not inherited:

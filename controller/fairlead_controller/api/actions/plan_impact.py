@@ -20,7 +20,16 @@ from fairlead_controller.concurrency.offload import run_planner
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node_impact import NodeImpact, PodReason
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.impact import addons, manifests, pools, pruning, reboot_window, reserves, tenants
+from fairlead_controller.plan.impact import (
+    addons,
+    manifests,
+    pools,
+    pruning,
+    reboot_window,
+    reserves,
+    tenant_capacity,
+    tenants,
+)
 from fairlead_controller.plan.impact.nodes import describe_stranded_data
 from fairlead_controller.plan.impact.protections import list_removed_protections
 from fairlead_controller.plan.impact_check import ImpactCheck
@@ -59,6 +68,7 @@ async def find_impacts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
         *pools.list_eviction_impacts(plan.previous, plan.state.cluster, plan.state.fleet),
         *reboot_window.list_impacts(plan.previous, plan.state.cluster, plan.state.fleet),
         *addons.list_impacts(plan.previous, plan.state.cluster),
+        *tenant_capacity.list_impacts(plan.previous, plan.state),
         *addons.find_default_class_conflict(desired_objects),
         *tenants.find_tls_secrets_in_manifests(plan.state.cluster, desired_objects),
     ]

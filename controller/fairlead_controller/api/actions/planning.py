@@ -46,7 +46,7 @@ from fairlead_controller.plan.impact.network import (
     list_zone_notes,
 )
 from fairlead_controller.plan.impact.pools import list_pool_notes
-from fairlead_controller.plan.impact.protections import keep_protections, list_tenant_notes
+from fairlead_controller.plan.impact.protections import keep_protections, keep_unlimited_tenants, list_tenant_notes
 from fairlead_controller.plan.impact.reboot_window import list_window_notes
 from fairlead_controller.plan.impact.security import list_security_notes
 from fairlead_controller.plan.observations import ObservedStatus
@@ -140,6 +140,9 @@ async def compute_plan(
         image_pins, held_notes = await _exclude_reverted_builds(deps, source, newest, image_pins)
         source = replace(source, notes=(*source.notes, *held_notes))
     edition = kept.edition if kept else LATEST_EDITION
+    if newest is not None and not is_undo and edition >= Edition.TENANT_MEMBERS:
+        spec, limit_notes = keep_unlimited_tenants(source.spec, newest)
+        source = replace(source, spec=spec, notes=(*source.notes, *limit_notes))
     # After a failed canary, the pods of the last applied revision still run.
     keeps_pods = undo_of is not None and last_applied is not None and undo_of.revision == last_applied.revision
     if newest is not None and not keeps_pods and Edition.PUBLIC_SERVERS <= edition < Edition.APPLICATION_UPTIME:

@@ -28,7 +28,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _SECTIONS_WITHOUT_COMPONENTS = {"addons", "tenants", "manifests", "charts", "backups", "upgrades", "reboots"}
-"""The sections of a spec that no component reads, apart from the names of the add-ons that they enable."""
+"""The sections of a spec that no component reads, apart from the add-ons and the CNI plugin that they enable."""
 
 
 @dataclass(frozen=True)
@@ -62,6 +62,11 @@ class ClusterContext:
     @property
     def spec(self) -> ClusterSpec:
         return self.cluster.spec
+
+    @cached_property
+    def limits_bandwidth(self) -> bool:
+        """Whether the nodes need the bandwidth CNI plugin."""
+        return self.spec.spec.limits_bandwidth
 
     @cached_property
     def addons(self) -> frozenset[str]:
@@ -222,6 +227,7 @@ def _compute_cache_key(
         spec,
         {path: content for path, content in cluster.files.items() if path not in omitted},
         sorted(get_enabled_addons(cluster)),
+        cluster.spec.spec.limits_bandwidth,
         has_helm_releases(cluster),  # control plane nodes then keep the Helm image
         {name: compute_digest(content) for name, content in (*pki.authorities.items(), *pki.secrets.items())},
         [[member.name, member.address, member.has_etcd] for member in control_planes],

@@ -7,9 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pydantic.alias_generators import to_camel
+
 from fairlead_controller.model.addons import INGRESS, NETWORK_POLICIES, RESERVES, get_enabled_addons
-from fairlead_controller.model.cluster_spec import Addon, ClusterSpec, Security
+from fairlead_controller.model.cluster_spec import UNLIMITED, Addon, ClusterSpec, Security
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.settings import SecuritySettings, resolve_security
 from fairlead_controller.plan.desired.addons.tenant_rules import find_tenants_without_tls_secrets
@@ -18,6 +21,10 @@ from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.rollout.custom_cni import installs_cni
 
 _POD_SECURITY_LEVELS = ("privileged", "baseline", "restricted")
+_NEW_TENANT_LIMITS = {
+    "scratch": ("ephemeral storage", "40Gi"),
+    "max_object_size": ("the size of Secrets and ConfigMaps", "256Ki"),
+}
 
 
 def keep_protections(spec: ClusterSpec, newest: Cluster) -> tuple[ClusterSpec, list[str]]:
@@ -43,6 +50,28 @@ def keep_protections(spec: ClusterSpec, newest: Cluster) -> tuple[ClusterSpec, l
             "them, set `addons: {networkPolicies: false}`."
         )
     return spec.model_copy(update={"spec": config}), notes
+
+
+def keep_unlimited_tenants(spec: ClusterSpec, newest: Cluster) -> tuple[ClusterSpec, list[str]]:
+    """Return the spec to store, and notes, for the limits that existing tenants do not have and that the spec omits.
+
+    A default limit could evict a running pod, or reject the next upgrade of a Helm release.
+    """
+    tenants = dict(spec.spec.tenants)
+    names_by_field: dict[str, list[str]] = {}
+    for name, old in newest.spec.spec.tenants.items():
+        for field in tenants[name].list_unset_limits() if name in tenants else ():
+            if newest.edition < Edition.TENANT_MEMBERS or getattr(old, field) == UNLIMITED:
+                tenants[name] = tenants[name].model_copy(update={field: UNLIMITED})
+                names_by_field.setdefault(field, []).append(name)
+    notes = []
+    for field, names in sorted(names_by_field.items()):
+        subject, example = _NEW_TENANT_LIMITS[field]
+        notes.append(
+            f"These existing tenants still have no limit for {subject}: {join_names(sorted(names))}. Set their "
+            f"`{to_camel(field)}` to a size such as {example}, or to `{UNLIMITED}` to hide this note."
+        )
+    return spec.model_copy(update={"spec": spec.spec.model_copy(update={"tenants": tenants})}), notes
 
 
 def _keep_opt_outs(security: Security) -> Security:
@@ -79,6 +108,12 @@ def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
         notes.append(
             f"The members and credentials of these tenants are revoked, and an undo does not restore them: "
             f"{join_names(deleted)}."
+        )
+    remaining = sorted(old.spec.spec.tenants.keys() & new.spec.spec.tenants.keys())
+    if remaining and old.edition < Edition.TENANT_MEMBERS <= new.edition:
+        notes.append(
+            "Security: new pods of these tenants can use only the cluster's default PriorityClass and those in the "
+            f"tenant's `priorityClasses`: {join_names(remaining)}."
         )
     restricted = find_tenants_without_tls_secrets(new) - find_tenants_without_tls_secrets(old)
     if existing := sorted(restricted.intersection(old.spec.spec.tenants)):

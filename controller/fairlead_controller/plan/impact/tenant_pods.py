@@ -10,7 +10,8 @@ import re
 from collections.abc import Iterator
 from decimal import Decimal
 
-from fairlead_controller.model.cluster_spec import Tenant
+from fairlead_controller.model.cluster_spec import UNLIMITED, Tenant
+from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH
 from fairlead_controller.plan.desired.addons.tenant_rules import ALLOWED_VOLUME_TYPES
 from fairlead_controller.plan.desired.addons.tenants import DEFAULT_LIMITS, DEFAULT_REQUESTS
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL
@@ -44,9 +45,29 @@ def find_violations(pod: Document, tenant: Tenant) -> Iterator[str]:
         yield from (f"container {container['name']} {violation}" for violation in _check_container(container))
 
 
+def find_limit_violations(pod: Document, tenant: Tenant) -> Iterator[str]:
+    """Yield each reason for which the limits of `Edition.TENANT_MEMBERS` would reject this pod spec."""
+    name = pod.get("priorityClassName", "")
+    if name and name not in tenant.priority_classes and not name.startswith("system-"):
+        yield f"its PriorityClass {name} is not in the tenant's `priorityClasses` or the cluster's default"
+    for container in list_default_scratch_containers(pod, tenant):
+        request = _get_amount(container, "requests", SCRATCH)
+        if request and parse_quantity(request) > parse_quantity(DEFAULT_SCRATCH_LIMIT):
+            yield (
+                f"container {container['name']} requests {request} of {SCRATCH} and sets no limit, but the default "
+                f"limit is {DEFAULT_SCRATCH_LIMIT}"
+            )
+
+
+def list_default_scratch_containers(pod: Document, tenant: Tenant) -> list[Document]:
+    """Return the containers that would get the default limit for ephemeral storage."""
+    containers = () if tenant.scratch == UNLIMITED else _list_containers(pod)
+    return [container for container in containers if not _get_amount(container, "limits", SCRATCH)]
+
+
 def compute_usage(pod: Document, kind: str, resource: str) -> Decimal:
     """Return the pod's "requests" or "limits" of a resource, after the tenant's defaults are applied."""
-    default = (DEFAULT_REQUESTS if kind == "requests" else DEFAULT_LIMITS)[resource]
+    default = (DEFAULT_REQUESTS if kind == "requests" else DEFAULT_LIMITS | {SCRATCH: DEFAULT_SCRATCH_LIMIT})[resource]
 
     def read_amount(container: Document) -> Decimal:
         return parse_quantity(

@@ -5,20 +5,28 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
 
-from fairlead_controller.model.cluster_spec import Tenant
+from fairlead_controller.model.cluster_spec import UNLIMITED, Tenant
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.plan.desired.addons.tenant_access import ISOLATION_POLICY, READERS_BINDING, is_confined
+from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH, get_scratch_quota
 from fairlead_controller.plan.desired.addons.tenant_rules import (
     ADMINS_BINDING,
     find_tenants_without_tls_secrets,
     has_tenants_behind_traefik,
 )
-from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_violations
+from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.impact.tenant_pods import (
+    compute_usage,
+    find_limit_violations,
+    find_violations,
+    list_default_scratch_containers,
+)
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.quantities import parse_quantity
@@ -37,18 +45,36 @@ _WORKLOADS = {
     "pods": "Pod",
 }
 _RESOURCES = (*_WORKLOADS, "networkpolicies", "services", "ingresses", "persistentvolumeclaims", "rolebindings")
-Finder = Callable[[str, Tenant, Objects], Iterable[Impact]]
+
+
+@dataclass(frozen=True)
+class _Namespace:
+    """A namespace of a tenant. The quota in `settings` is only this namespace's part."""
+
+    name: str
+    tenant: str
+    settings: Tenant
+    edition: Edition
+
+    @property
+    def scratch_quota(self) -> str:
+        return get_scratch_quota(self.settings, self.edition)
+
+
+Finder = Callable[[_Namespace, Objects], Iterable[Impact]]
 
 
 def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
     """Yield impact checks for tenants that are new, have changed or lose admins."""
-    before = list_namespace_settings(old.spec.spec)
-    after = list_namespace_settings(new.spec.spec)
+    before = _list_namespaces(old)
+    after = _list_namespaces(new)
     gets_new_rules = old.edition < Edition.STRICTER_ADDONS
     changed = {
-        name: tenant
-        for name, tenant in after.items()
-        if gets_new_rules or name not in before or _omit_admins(tenant) != _omit_admins(before[name])
+        name: namespace
+        for name, namespace in after.items()
+        if gets_new_rules
+        or name not in before
+        or _omit_admins(namespace.settings) != _omit_admins(before[name].settings)
     }
     if changed:
         yield _build_tenant_check(
@@ -57,12 +83,26 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
             _RESOURCES,
             _find_conflicts,
         )
+    unchanged = {name: namespace for name, namespace in after.items() if name not in changed}
+    if unchanged and old.edition < Edition.TENANT_MEMBERS <= new.edition:
+        topic = "whether the tenants' workloads use PriorityClasses"
+        yield _build_tenant_check(unchanged, topic, (*_WORKLOADS,), _find_rejected_workloads)
     if restricted := find_tenants_without_tls_secrets(new) - find_tenants_without_tls_secrets(old):
         yield _build_tenant_check(
             {name: after[name] for name in sorted(restricted)},
             "which Ingresses in tenant namespaces have their own TLS Secret",
             ("ingresses",),
             _find_tls_secrets,
+        )
+    had_scratch_quota = {name for name, namespace in before.items() if namespace.scratch_quota}
+    if limited := {name: item for name, item in after.items() if item.scratch_quota and name not in had_scratch_quota}:
+        topic = "which pods get a limit for ephemeral storage"
+        yield _build_tenant_check(limited, topic, ("pods",), _find_newly_limited_pods)
+    if granted := _list_domains(new).items() - _list_domains(old).items():
+        yield ImpactCheck(
+            "whether other namespaces already serve the tenants' new domains",
+            ("ingresses",),
+            partial(_find_served_domains, dict(granted), new.spec.spec.tenant_namespaces),
         )
     if reserving := _list_tenants_with_key_rules(new) - _list_tenants_with_key_rules(old):
         yield ImpactCheck(
@@ -71,9 +111,9 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
             partial(_find_reserved_names, reserving),
         )
     losing_admins = {
-        name: tenant
-        for name, tenant in before.items()
-        if set(tenant.admins) - set(after[name].admins if name in after else ())
+        name: namespace
+        for name, namespace in before.items()
+        if set(namespace.settings.admins) - set(after[name].settings.admins if name in after else ())
     }
     if losing_admins:
         yield _build_tenant_check(
@@ -88,6 +128,34 @@ def plan_collision_checks(cluster: Cluster) -> Iterator[ImpactCheck]:
     """Yield the check for colliding Ingresses. Every plan needs it, because admission policies remove no collision."""
     if has_tenants_behind_traefik(cluster):
         yield ImpactCheck("whether Ingresses of different namespaces collide", ("ingresses",), _find_collisions)
+
+
+def _list_namespaces(cluster: Cluster) -> dict[str, _Namespace]:
+    owners = cluster.spec.spec.tenant_namespaces
+    return {
+        name: _Namespace(name, owners[name], settings, cluster.edition)
+        for name, settings in list_namespace_settings(cluster.spec.spec).items()
+    }
+
+
+def _list_domains(cluster: Cluster) -> dict[str, str]:
+    """Return the name of the tenant for each granted domain."""
+    return {domain: name for name, tenant in cluster.spec.spec.tenants.items() for domain in tenant.domains}
+
+
+def _find_served_domains(granted: Mapping[str, str], owners: Mapping[str, str], objects: Objects) -> Iterator[Impact]:
+    """Yield an impact for each Ingress with a hostname that another tenant is granted."""
+    for ingress in objects["ingresses"]:
+        hosts = {rule.get("host", "") for rule in ingress["spec"].get("rules") or ()}
+        for domain, tenant in sorted(granted.items()):
+            wildcard = f"*.{domain.partition('.')[2]}"
+            served = sorted(host for host in hosts if host == wildcard or f".{host}".endswith(f".{domain}"))
+            if served and owners.get(ingress["metadata"]["namespace"]) != tenant:
+                message = (
+                    f"Ingress {format_name(ingress)} serves {join_names(served)}. With the domain {domain}, tenant "
+                    f"{tenant} can take over its requests. Move the Ingress, or change spec.tenants.{tenant}.domains."
+                )
+                yield Impact(ImpactKind.INGRESS_COLLISION, f"ingress/{format_name(ingress)}", message)
 
 
 def _find_collisions(objects: Objects) -> Iterator[Impact]:
@@ -116,19 +184,25 @@ def _find_reserved_names(tenants: Set[str], objects: Objects) -> Iterator[Impact
 
 def find_tls_secrets_in_manifests(cluster: Cluster, objects: Iterable[ObjectSpec]) -> Iterator[Impact]:
     """Yield an impact for each Ingress in the manifests whose TLS Secret a tenant without `tlsSecrets` can write."""
+    owners = cluster.spec.spec.tenant_namespaces
     prefixes = tuple(f"ingress/{name}/" for name in find_tenants_without_tls_secrets(cluster))
     for spec in objects:
         if spec.name.startswith(prefixes):
-            yield from _check_tls_secret(json.loads(spec.manifest))
+            ingress = json.loads(spec.manifest)
+            yield from _check_tls_secret(ingress, owners[ingress["metadata"]["namespace"]])
 
 
 def _omit_admins(tenant: Tenant) -> Tenant:
-    """Return a copy of a tenant without its admins, for comparing its other settings."""
-    return tenant.model_copy(update={"admins": ()})
+    """Return a copy of a tenant without its admins, for comparing its other settings.
+
+    A limit that an existing tenant inherits as unlimited is not a change either.
+    """
+    unlimited = {field: None for field, value in tenant if value == UNLIMITED}
+    return tenant.model_copy(update={"admins": (), **unlimited})
 
 
 def _build_tenant_check(
-    tenants: Mapping[str, Tenant], topic: str, resources: tuple[str, ...], find: Finder
+    tenants: Mapping[str, _Namespace], topic: str, resources: tuple[str, ...], find: Finder
 ) -> ImpactCheck:
     """Return an impact check that runs `find` for each tenant.
 
@@ -138,18 +212,18 @@ def _build_tenant_check(
     return ImpactCheck(topic, resources, partial(_find_impacts_per_tenant, tenants, find), namespace)
 
 
-def _find_impacts_per_tenant(tenants: Mapping[str, Tenant], find: Finder, objects: Objects) -> Iterator[Impact]:
+def _find_impacts_per_tenant(tenants: Mapping[str, _Namespace], find: Finder, objects: Objects) -> Iterator[Impact]:
     """Run `find` for each tenant on the objects in its namespace."""
     by_namespace: dict[str, dict[str, list[Document]]] = {name: defaultdict(list) for name in tenants}
     for resource, items in objects.items():
         for item in items:
             if (namespace := item["metadata"]["namespace"]) in tenants:
                 by_namespace[namespace][resource].append(item)
-    for name, tenant in tenants.items():
-        yield from find(name, tenant, by_namespace[name])
+    for name, tenant_namespace in tenants.items():
+        yield from find(tenant_namespace, by_namespace[name])
 
 
-def _find_conflicts(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_conflicts(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each existing object that conflicts with a tenant's isolation, policies or quota."""
     for find in (
         _find_open_policies,
@@ -158,33 +232,50 @@ def _find_conflicts(name: str, tenant: Tenant, objects: Objects) -> Iterator[Imp
         _find_excess_usage,
         _find_outside_subjects,
     ):
-        yield from find(name, tenant, objects)
+        yield from find(namespace, objects)
 
 
-def _find_open_policies(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_open_policies(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each NetworkPolicy that allows traffic in addition to the tenant's policy."""
     for policy in objects["networkpolicies"]:
         if policy["metadata"]["name"] != ISOLATION_POLICY and not is_confined(policy):
             message = (
-                f"NetworkPolicy {format_name(policy)} allows traffic in addition to the policy of tenant {name}, "
-                "which can defeat the tenant's network isolation. Delete this NetworkPolicy unless the extra "
-                "traffic is intended."
+                f"NetworkPolicy {format_name(policy)} allows traffic in addition to the policy of tenant "
+                f"{namespace.tenant}, which can defeat the tenant's network isolation. Delete this NetworkPolicy "
+                "unless the extra traffic is intended."
             )
             yield Impact(ImpactKind.NETWORK_POLICY_CONFLICT, f"networkpolicy/{format_name(policy)}", message)
 
 
-def _find_rejected_workloads(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_rejected_workloads(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each workload whose new pods the tenant's policies would reject."""
     for resource, kind in _WORKLOADS.items():
         for workload in objects[resource]:
             if _is_finished(workload) or _has_workload_owner(workload):
                 continue
-            if violations := list(find_violations(_get_pod_spec(kind, workload), tenant)):
+            pod = _get_pod_spec(kind, workload)
+            violations = [*find_violations(pod, namespace.settings)]
+            if namespace.edition >= Edition.TENANT_MEMBERS:
+                violations += find_limit_violations(pod, namespace.settings)
+            if violations:
                 message = (
-                    f"{kind} {format_name(workload)} keeps running, but the policies of tenant {name} will reject "
-                    f"its new pods: {'; '.join(violations)}. Fix this before its pods are replaced."
+                    f"{kind} {format_name(workload)} keeps running, but the policies of tenant {namespace.tenant} "
+                    f"will reject its new pods: {'; '.join(violations)}. Fix this before its pods are replaced."
                 )
                 yield Impact(ImpactKind.WORKLOAD_REJECTED, f"{kind.lower()}/{format_name(workload)}", message)
+
+
+def _find_newly_limited_pods(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
+    """Yield an impact if the replacements of running pods get the default limit for ephemeral storage."""
+    running = (pod for pod in objects["pods"] if not _is_finished(pod))
+    limited = (pod for pod in running if list_default_scratch_containers(pod["spec"], namespace.settings))
+    if names := sorted(pod["metadata"]["name"] for pod in limited):
+        message = (
+            f"In namespace {namespace.name}, the replacements of these pods are evicted if they write more than "
+            f"{DEFAULT_SCRATCH_LIMIT} per container outside PersistentVolumeClaims: {join_names(names)}. If they need "
+            f"more, set their `limits.{SCRATCH}`, or set spec.tenants.{namespace.tenant}.scratch to {UNLIMITED}."
+        )
+        yield Impact(ImpactKind.PODS_EVICTED, f"namespace/{namespace.name}", message)
 
 
 def _is_finished(workload: Document) -> bool:
@@ -206,20 +297,20 @@ def _get_pod_spec(kind: str, workload: Document) -> Document:
     return dict(owner["spec"]["template"]["spec"])
 
 
-def _find_exposed_objects(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_exposed_objects(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each Service or Ingress that is exposed in a way that the tenant's policies do not allow."""
 
     def reject(kind: str, document: Document, reason: str) -> Impact:
         message = (
-            f"{kind} {format_name(document)} {reason}, which tenant {name} does not allow. It stays reachable, but "
-            "updates to it are rejected until you fix this violation."
+            f"{kind} {format_name(document)} {reason}, which tenant {namespace.tenant} does not allow. It stays "
+            "reachable, but updates to it are rejected until you fix this violation."
         )
         return Impact(ImpactKind.OBJECT_REJECTED, f"{kind.lower()}/{format_name(document)}", message)
 
     for service in objects["services"]:
         if service["spec"].get("type") == "NodePort" or service["spec"].get("externalIPs"):
             yield reject("Service", service, "uses a NodePort or externalIPs")
-    allowed_suffixes = tuple(f".{domain}" for domain in tenant.domains)
+    allowed_suffixes = tuple(f".{domain}" for domain in namespace.settings.domains)
     for ingress in objects["ingresses"]:
         spec = ingress["spec"]
         hosts = [rule.get("host", "") for rule in spec.get("rules") or ()]
@@ -228,20 +319,19 @@ def _find_exposed_objects(name: str, tenant: Tenant, objects: Objects) -> Iterat
             yield reject("Ingress", ingress, "serves hosts outside the tenant's `domains`")
 
 
-def _find_tls_secrets(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_tls_secrets(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each existing Ingress with a TLS Secret, which the admission policy does not remove."""
     for ingress in objects["ingresses"]:
-        yield from _check_tls_secret(ingress)
+        yield from _check_tls_secret(ingress, namespace.tenant)
 
 
-def _check_tls_secret(ingress: Document) -> Iterator[Impact]:
+def _check_tls_secret(ingress: Document, tenant: str) -> Iterator[Impact]:
     """Yield an impact if an Ingress in a tenant's namespace names a TLS Secret. A manifest can be malformed."""
     spec = ingress.get("spec")
     entries = spec.get("tls") if isinstance(spec, dict) else None
     if not isinstance(entries, list):
         return
     if any(isinstance(entry, dict) and entry.get("secretName") for entry in entries):
-        tenant = ingress["metadata"]["namespace"]
         message = (
             f"Ingress {format_name(ingress)} names a TLS Secret, with which tenant {tenant} can replace the "
             "certificate of any hostname in the cluster. Remove its `secretName`, or set "
@@ -250,8 +340,9 @@ def _check_tls_secret(ingress: Document) -> Iterator[Impact]:
         yield Impact(ImpactKind.ACCESS_REMAINS, f"ingress/{format_name(ingress)}", message)
 
 
-def _find_excess_usage(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_excess_usage(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact if the objects in a tenant's namespace already exceed its quota."""
+    tenant = namespace.settings
     pods = [pod["spec"] for pod in objects["pods"] if not _is_finished(pod)]
     sizes = (claim["spec"]["resources"]["requests"]["storage"] for claim in objects["persistentvolumeclaims"])
     load_balancers = sum(service["spec"].get("type") == "LoadBalancer" for service in objects["services"])
@@ -262,38 +353,46 @@ def _find_excess_usage(name: str, tenant: Tenant, objects: Objects) -> Iterator[
         "storage": (sum(map(parse_quantity, sizes)), tenant.storage),
         "loadBalancers": (load_balancers, str(tenant.load_balancers)),
     }
+    if namespace.scratch_quota:
+        usage["scratch"] = (sum(compute_usage(pod, "limits", SCRATCH) for pod in pods), namespace.scratch_quota)
+    path = f"spec.tenants.{namespace.tenant}"
+    if namespace.name != namespace.tenant:
+        path += f".namespaces.{namespace.name.removeprefix(f'{namespace.tenant}-')}"
     if exceeded := [f"{key}: {quota}" for key, (used, quota) in usage.items() if used > parse_quantity(quota)]:
         message = (
-            f"Namespace {name} already exceeds its quota ({', '.join(exceeded)}), so new and replacement objects may "
-            f"be rejected. Raise the quota in spec.tenants.{name}, or reduce usage."
+            f"Namespace {namespace.name} already exceeds its quota ({', '.join(exceeded)}), so new and replacement "
+            f"objects may be rejected. Raise the quota in {path}, or reduce usage."
         )
-        yield Impact(ImpactKind.QUOTA_EXCEEDED, f"namespace/{name}", message)
+        yield Impact(ImpactKind.QUOTA_EXCEEDED, f"namespace/{namespace.name}", message)
 
 
-def _find_outside_subjects(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_outside_subjects(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each RoleBinding that grants access to anyone but the namespace's ServiceAccounts."""
     for binding, subjects in _list_bindings(objects):
         if outsiders := [
-            f"{subject['kind']} {subject['name']}" for subject in subjects if not _is_own_account(name, subject)
+            f"{subject['kind']} {subject['name']}"
+            for subject in subjects
+            if not _is_own_account(namespace.name, subject)
         ]:
             message = (
                 f"RoleBinding {format_name(binding)} grants access to {', '.join(outsiders)}, even if they are not "
-                f"listed in the `admins` of tenant {name}. Delete the binding unless this access is intended."
+                f"listed in the `admins` of tenant {namespace.tenant}. Delete the binding unless this access is "
+                "intended."
             )
             yield Impact(ImpactKind.ACCESS_REMAINS, f"rolebinding/{format_name(binding)}", message)
 
 
-def _find_remaining_access(name: str, tenant: Tenant, objects: Objects) -> Iterator[Impact]:
+def _find_remaining_access(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield the ways in which a removed admin may still have access to the namespace."""
-    yield from _find_outside_subjects(name, tenant, objects)
+    yield from _find_outside_subjects(namespace, objects)
     bound = (subject for _, subjects in _list_bindings(objects) for subject in subjects)
-    for account in sorted({subject["name"] for subject in bound if _is_own_account(name, subject)}):
+    for account in sorted({subject["name"] for subject in bound if _is_own_account(namespace.name, subject)}):
         message = (
-            f"Users that you remove from the `admins` of tenant {name} can keep their access if they still have a "
-            f"token for ServiceAccount {name}/{account}. To revoke the tokens, delete and recreate the "
-            "ServiceAccount, then restart the pods that use it."
+            f"Users that you remove from the `admins` of tenant {namespace.tenant} can keep their access if they "
+            f"still have a token for ServiceAccount {namespace.name}/{account}. To revoke the tokens, delete and "
+            "recreate the ServiceAccount, then restart the pods that use it."
         )
-        yield Impact(ImpactKind.ACCESS_REMAINS, f"serviceaccount/{name}/{account}", message)
+        yield Impact(ImpactKind.ACCESS_REMAINS, f"serviceaccount/{namespace.name}/{account}", message)
 
 
 def _list_bindings(objects: Objects) -> Iterator[tuple[Document, list[Document]]]:

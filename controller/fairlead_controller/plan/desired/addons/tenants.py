@@ -19,7 +19,13 @@ from fairlead_controller.plan.addresses import (
     PRIVATE_NETWORKS,
 )
 from fairlead_controller.plan.desired import certificates
-from fairlead_controller.plan.desired.addons import tenant_access, tenant_ingress_keys, tenant_rules, traefik_config
+from fairlead_controller.plan.desired.addons import (
+    tenant_access,
+    tenant_ingress_keys,
+    tenant_limits,
+    tenant_rules,
+    traefik_config,
+)
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.addons.workload import build_namespace
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
@@ -30,7 +36,7 @@ from fairlead_controller.plan.k8s_objects import (
     add_annotations,
     build_document,
 )
-from fairlead_controller.plan.tenant_quotas import check_quota_parts, list_namespace_settings
+from fairlead_controller.plan.tenant_quotas import check_quota_parts, divide_quota, list_namespace_settings
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.prune_rules import PRUNE
 
@@ -61,7 +67,6 @@ REVISIONS_PER_WORKLOAD = 12
 """Kubernetes keeps ten old revisions by default, in addition to the two of a rollout."""
 DEFAULT_REQUESTS = {"cpu": "50m", "memory": "64Mi"}
 DEFAULT_LIMITS = {"memory": "256Mi"}
-_CONTAINER_LIMIT_RANGE = {"type": "Container", "defaultRequest": DEFAULT_REQUESTS, "default": DEFAULT_LIMITS}
 MAX_USER_LENGTH = 64
 """The limit of a certificate's common name."""
 MAX_TENANTS = 500
@@ -78,6 +83,7 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     retained = [
         *tenant_access.build_roles(spec, edition),
         *tenant_rules.build(edition, restricts_tls_secrets=tenant_rules.has_tls_secret_rule(cluster.cluster)),
+        *tenant_limits.build_policies(edition),
     ]
     if edition >= Edition.TENANT_INGRESS_KEYS:
         retained += tenant_ingress_keys.build(owners)
@@ -87,15 +93,13 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     yield from tenant_access.build_class_binding(spec, edition)
     for namespace, tenant in list_namespace_settings(spec).items():
         yield from tenant_access.build_bindings(namespace, owners[namespace], tenant, edition)
+        quota = _build_resource_quota(tenant) | _build_object_count_quota(tenant, edition)
+        if scratch := tenant_limits.get_scratch_quota(tenant, edition):
+            quota[f"limits.{tenant_limits.SCRATCH}"] = scratch
         retained += (
-            _build_namespace(namespace, owners[namespace], tenant),
-            build_document(
-                "v1",
-                "ResourceQuota",
-                f"{namespace}/tenant",
-                spec={"hard": _build_resource_quota(tenant) | _build_object_count_quota(tenant, edition)},
-            ),
-            build_document("v1", "LimitRange", f"{namespace}/tenant", spec={"limits": [_CONTAINER_LIMIT_RANGE]}),
+            _build_namespace(namespace, owners[namespace], tenant, edition),
+            build_document("v1", "ResourceQuota", f"{namespace}/tenant", spec={"hard": quota}),
+            build_document("v1", "LimitRange", f"{namespace}/tenant", spec=_build_limit_range(bool(scratch))),
             build_document(
                 "networking.k8s.io/v1",
                 "NetworkPolicy",
@@ -106,15 +110,25 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     yield from (add_annotations(document, {PRUNE: "false"}) for document in retained)
 
 
-def _build_namespace(namespace: str, name: str, tenant: Tenant) -> Document:
+def _build_namespace(namespace: str, name: str, tenant: Tenant, edition: Edition) -> Document:
     labels = {
         tenant_rules.TENANT_LABEL: name,
         **({tenant_rules.RUNTIME_LABEL: tenant.runtime} if tenant.runtime else {}),
         **({tenant_rules.TLS_SECRETS_LABEL: "true"} if tenant.tls_secrets else {}),
+        **tenant_limits.build_labels(tenant, edition),
     }
-    return add_annotations(
-        build_namespace(namespace, labels=labels), {tenant_rules.DOMAINS_ANNOTATION: ",".join(tenant.domains)}
-    )
+    annotations = {tenant_rules.DOMAINS_ANNOTATION: ",".join(tenant.domains), **tenant_limits.build_annotations(tenant)}
+    return add_annotations(build_namespace(namespace, labels=labels), annotations)
+
+
+def _build_limit_range(limits_scratch: bool) -> Document:
+    """Return the spec of a LimitRange. Without a default request, the scheduler would reserve the whole limit."""
+    requests = dict(DEFAULT_REQUESTS)
+    limits = dict(DEFAULT_LIMITS)
+    if limits_scratch:
+        requests[tenant_limits.SCRATCH] = "0"
+        limits[tenant_limits.SCRATCH] = tenant_limits.DEFAULT_SCRATCH_LIMIT
+    return {"limits": [{"type": "Container", "defaultRequest": requests, "default": limits}]}
 
 
 def _build_resource_quota(tenant: Tenant) -> dict[str, str]:
@@ -304,6 +318,12 @@ def _check_namespaces(spec: ClusterConfig) -> Iterator[Problem]:
                 yield Problem(where, f"namespace {namespace} belongs to tenant {owner}. Choose a different name.")
 
 
+def _check_scratch_quotas(spec: ClusterConfig) -> Iterator[Problem]:
+    for name, tenant in spec.tenants.items():
+        for namespace, settings in divide_quota(name, tenant).items():
+            yield from tenant_limits.check_scratch(f"spec.tenants.{name}.scratch", namespace, settings)
+
+
 def _check_tenant_domains(spec: ClusterConfig) -> Iterator[Problem]:
     """Yield a problem for each domain that equals or is below a domain of another tenant."""
     owners = {domain: name for name, tenant in reversed(spec.tenants.items()) for domain in tenant.domains}
@@ -327,6 +347,8 @@ DEFINITION = AddonDefinition(
         _check_tenants,
         _check_namespaces,
         check_quota_parts,
+        _check_scratch_quotas,
+        tenant_limits.check_user_namespaces,
         _check_tenant_domains,
         tenant_access.check_operators,
     ),

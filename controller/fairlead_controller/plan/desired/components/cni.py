@@ -72,7 +72,7 @@ def _render_cni_config(node: NodeContext) -> str:
     mtu = (node.facts.mtu or DEFAULT_MTU) - (overlay.ipv6_header_bytes if is_dual_stack else overlay.ipv4_header_bytes)
     # The last usable address is reserved for the agent's connectivity checks. IPv6 leases never get that far.
     end = {"rangeEnd": LAST_POD_PLACEHOLDER} if node.facts.asks_questions else {}
-    config = _render_cni_template(mtu, is_dual_stack, subnet=POD_CIDR_PLACEHOLDER, **end)
+    config = _render_cni_template(mtu, is_dual_stack, node.cluster.limits_bandwidth, subnet=POD_CIDR_PLACEHOLDER, **end)
     if is_dual_stack:
         config = config.replace(IPV6_CIDR_PLACEHOLDER, str(node.pod_cidrs[1]))
     return config.replace(POD_CIDR_PLACEHOLDER, str(pods)).replace(
@@ -81,7 +81,7 @@ def _render_cni_config(node: NodeContext) -> str:
 
 
 @cache
-def _render_cni_template(mtu: int, is_dual_stack: bool, **bounds: str) -> str:
+def _render_cni_template(mtu: int, is_dual_stack: bool, limits_bandwidth: bool, **bounds: str) -> str:
     """Render the CNI configuration with placeholders for the node's pod CIDR.
 
     `ptp` uses no bridge, so it needs neither bridge-netfilter nor hairpin mode. flannel does the masquerading. The MTU
@@ -100,4 +100,6 @@ def _render_cni_template(mtu: int, is_dual_stack: bool, **bounds: str) -> str:
         {"type": "ptp", "ipMasq": False, "mtu": mtu, "ipam": leases},
         {"type": "portmap", "capabilities": {"portMappings": True}},
     ]
+    if limits_bandwidth:
+        plugins.append({"type": "bandwidth", "capabilities": {"bandwidth": True}})
     return json.dumps({"cniVersion": CNI_VERSION, "name": NETWORK_NAME, "plugins": plugins}, indent=2) + "\n"

@@ -1,0 +1,182 @@
+"""The limits that protect a tenant's neighbors: scratch space, priorities, object sizes, bandwidth, user namespaces.
+
+The admission policies are never deleted, and apply only to namespaces with their label. A rollback to an earlier
+edition removes the labels, and thereby the limits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig, Tenant
+from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.pools import list_runtimes
+from fairlead_controller.plan.desired.addons import admission
+from fairlead_controller.plan.desired.addons.tenant_rules import IS_NOT_CLUSTER_ADMIN
+from fairlead_controller.plan.k8s_objects import Document
+from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_wire.errors import Problem
+
+SCRATCH = "ephemeral-storage"
+DEFAULT_SCRATCH_LIMIT = "1Gi"
+"""The limit of a container that sets none."""
+SCRATCH_GIB_PER_POD = 2
+"""The default quota per allowed pod. It fits a pod with a sidecar, and the presets of Bitnami's charts."""
+DEFAULT_OBJECT_SIZE = "256Ki"
+
+_PRIORITIES = "fairlead.dev/priority-classes"
+"""A label, and an annotation with the comma-separated names, which can be too long for a label."""
+_OBJECT_SIZE_LABEL = "fairlead.dev/max-object-size"
+_BANDWIDTH_LABEL = "fairlead.dev/bandwidth"
+_USER_NAMESPACES_LABEL = "fairlead.dev/user-namespaces"
+_BANDWIDTH_ANNOTATIONS = "['kubernetes.io/ingress-bandwidth', 'kubernetes.io/egress-bandwidth']"
+_BASE64_SIZE = "size(value) / 4 * 3"
+_VALUE_SIZES = {
+    "secrets": {"data": _BASE64_SIZE},
+    "configmaps": {"data": "size(bytes(value))", "binaryData": _BASE64_SIZE},
+}
+"""A CEL expression for the bytes in one value, by resource and field."""
+
+
+def get_scratch_quota(tenant: Tenant, edition: Edition) -> str:
+    """Return the quota of a namespace for the sum of its ephemeral storage limits, or "" if it has none."""
+    if edition < Edition.TENANT_MEMBERS or tenant.scratch == UNLIMITED:
+        return ""
+    return tenant.scratch or f"{tenant.pods * SCRATCH_GIB_PER_POD}Gi"
+
+
+def build_labels(tenant: Tenant, edition: Edition) -> dict[str, str]:
+    """Return the labels that subject a tenant's namespace to the policies."""
+    if edition < Edition.TENANT_MEMBERS:
+        return {}
+    labels = {_PRIORITIES: "listed"}
+    if tenant.max_object_size != UNLIMITED:
+        labels[_OBJECT_SIZE_LABEL] = tenant.max_object_size or DEFAULT_OBJECT_SIZE
+    if tenant.bandwidth:
+        labels[_BANDWIDTH_LABEL] = tenant.bandwidth
+    if tenant.user_namespaces:
+        labels[_USER_NAMESPACES_LABEL] = "true"
+    return labels
+
+
+def build_annotations(tenant: Tenant) -> dict[str, str]:
+    """Return the annotations of a tenant's namespace that the policies read."""
+    return {_PRIORITIES: ",".join(tenant.priority_classes)} if tenant.priority_classes else {}
+
+
+def build_policies(edition: Edition) -> Iterator[Document]:
+    """Yield the admission policies that all tenants share."""
+    if edition >= Edition.TENANT_MEMBERS:
+        yield from _build_priority_policy()
+        yield from _build_size_policies()
+        yield from _build_bandwidth_policies()
+        yield from _build_user_namespace_policies()
+
+
+def check_user_namespaces(spec: ClusterConfig) -> Iterator[Problem]:
+    """Yield a problem for each tenant with user namespaces whose pods could get a runtime that has none."""
+    for name, tenant in spec.tenants.items():
+        where = f"spec.tenants.{name}.userNamespaces"
+        if tenant.user_namespaces and list_runtimes(spec) != {"containerd"}:
+            yield Problem(
+                where, "requires containerd on all nodes. Set `runtime: containerd` in the spec and its pools."
+            )
+        elif tenant.user_namespaces and tenant.runtime:
+            yield Problem(where, "cannot be combined with the tenant's `runtime`. Remove one of the two.")
+
+
+def check_scratch(where: str, namespace: str, tenant: Tenant) -> Iterator[Problem]:
+    """Yield a problem if the scratch quota of a namespace would reject every container that sets no limit."""
+    quota = get_scratch_quota(tenant, Edition.TENANT_MEMBERS)
+    if quota and tenant.pods > 0 and 0 <= parse_quantity(quota) < parse_quantity(DEFAULT_SCRATCH_LIMIT):
+        yield Problem(
+            where,
+            f"leaves {quota} for namespace {namespace}, but a container's default limit is {DEFAULT_SCRATCH_LIMIT}. "
+            "Raise the quota.",
+        )
+
+
+def _read_label(name: str) -> str:
+    return f"namespaceObject.metadata.labels['{name}']"
+
+
+def _build_priority_policy() -> Iterator[Document]:
+    """The API server gives the `globalDefault` class to pods that name none, so that class is always allowed."""
+    return admission.build_comparing_policy(
+        "fairlead-tenant-priorities",
+        admission.build_match_constraints("pods", operations="CREATE", label=_PRIORITIES),
+        {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass"},
+        when="object.spec.?priorityClassName.orValue('') != ''",
+        variables={"allowed": f"namespaceObject.metadata.?annotations[?'{_PRIORITIES}'].orValue('').split(',')"},
+        rule=(
+            "params.metadata.name != object.spec.priorityClassName || params.?globalDefault.orValue(false) || "
+            "params.metadata.name in variables.allowed",
+            "'the tenant cannot use PriorityClass ' + object.spec.priorityClassName + '; remove priorityClassName, or "
+            "ask a cluster admin to add it to `priorityClasses` in the cluster spec'",
+        ),
+    )
+
+
+def _build_size_policies() -> Iterator[Document]:
+    """Limit the data of each Secret and ConfigMap. The ResourceQuota limits their number, and so their total size."""
+
+    def measure(subject: str, fields: Mapping[str, str]) -> str:
+        return " + ".join(
+            f"{subject}.?{field}.orValue({{}})"
+            f".transformList(key, value, size(key) + (value == null ? 0 : {size})).sum()"
+            for field, size in fields.items()
+        )
+
+    for resource, fields in _VALUE_SIZES.items():
+        new_size = measure("object", fields)
+        old_size = measure("oldObject", fields)
+        yield from admission.build_validating_policy(
+            f"fairlead-tenant-size-of-{resource}",
+            admission.build_match_constraints(resource, label=_OBJECT_SIZE_LABEL),
+            (
+                f"{new_size} <= quantity({_read_label(_OBJECT_SIZE_LABEL)}).asInteger() || "
+                f"(oldObject != null && {new_size} <= {old_size})",
+                f"the data is larger than the tenant's limit, which is the namespace's label {_OBJECT_SIZE_LABEL}; "
+                "split the data, or ask a cluster admin to raise `maxObjectSize` in the cluster spec",
+            ),
+            when=IS_NOT_CLUSTER_ADMIN,
+        )
+
+
+def _build_bandwidth_policies() -> Iterator[Document]:
+    """Set the annotations of the bandwidth CNI plugin. It reads them again whenever a pod's sandbox is recreated."""
+    name = "fairlead-tenant-bandwidth"
+    rate = _read_label(_BANDWIDTH_LABEL)
+    yield from admission.build_patching_policy(
+        name,
+        admission.build_match_constraints("pods", operations="CREATE", label=_BANDWIDTH_LABEL),
+        "true",
+        "(has(object.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/metadata/annotations', value: {}}]) + "
+        f"{_BANDWIDTH_ANNOTATIONS}.map(key, "
+        f"JSONPatch{{op: 'add', path: '/metadata/annotations/' + jsonpatch.escapeKey(key), value: {rate}}})",
+    )
+    value = "metadata.?annotations[?key].orValue('')"
+    yield from admission.build_validating_policy(
+        name,
+        admission.build_match_constraints("pods", label=_BANDWIDTH_LABEL),
+        (
+            f"{_BANDWIDTH_ANNOTATIONS}.all(key, object.{value} == {rate} || "
+            f"(oldObject != null && object.{value} == oldObject.{value}))",
+            "the cluster spec sets the bandwidth of tenant pods (do not change the bandwidth annotations)",
+        ),
+    )
+
+
+def _build_user_namespace_policies() -> Iterator[Document]:
+    name = "fairlead-tenant-user-namespaces"
+    new_pods = admission.build_match_constraints("pods", operations="CREATE", label=_USER_NAMESPACES_LABEL)
+    # Some charts set `hostUsers: true`, which is only Kubernetes' default.
+    yield from admission.build_mutating_policy(name, new_pods, "true", "/spec/hostUsers", "false")
+    yield from admission.build_validating_policy(
+        name,
+        new_pods,
+        (
+            "!object.spec.?hostUsers.orValue(true)",
+            "the tenant's pods must run in user namespaces (set hostUsers: false)",
+        ),
+    )
