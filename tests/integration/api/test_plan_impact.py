@@ -125,6 +125,7 @@ def test_plan_names_objects_that_conflict_with_a_new_tenant(plan_change):
         ("object-rejected", "service/team/port"),
         ("object-rejected", "ingress/team/foreign"),
         ("quota-exceeded", "namespace/team"),
+        ("pods-evicted", "namespace/team"),
         ("access-remains", "rolebinding/team/old"),
     }
 

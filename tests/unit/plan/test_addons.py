@@ -165,10 +165,14 @@ def test_downgraded_agent_removes_no_addons_and_is_reported():
     assert_mentions(place_nodes(world.cluster, world.snapshot().fleet).problems[0], "lab-1 ... too old ... tenants")
 
 
-def test_removed_tenant_loses_only_its_role_binding():
+def test_removed_tenant_loses_only_its_role_bindings():
     world = create_world(tenants={"shop": {"admins": ["alice"]}})
     change_spec(world)
-    assert list_planned_removals(world) == {"rolebinding/shop/tenant-admins"}
+    assert list_planned_removals(world) == {
+        "rolebinding/shop/tenant-admins",
+        "rolebinding/shop/fairlead-tenant-readers",
+        "clusterrolebinding/fairlead:tenant-classes",
+    }
     world.perform(world.ready())
     assert not world.progress().done, "not before they are gone"
 

@@ -117,7 +117,8 @@ def test_rollback_to_a_revision_without_the_firewall_warns():
 def test_plan_shows_when_an_edition_adds_or_removes_the_rule_for_tls_secrets():
     latest = build_cluster(**INGRESS, **TENANTS)
     earlier = replace(latest, edition=Edition.NODE_FIREWALL)
-    assert [len(list_tenant_notes(old, latest)) for old in (earlier, latest)] == [1, 0]
+    notes = [" ".join(list_tenant_notes(old, latest)) for old in (earlier, latest)]
+    assert ("`tlsSecrets: true`" in notes[0], "`priorityClasses`" in notes[0], notes[1]) == (True, True, "")
     [impact] = list_removed_protections(latest, earlier)
     assert "`tlsSecrets`" in impact.message
 

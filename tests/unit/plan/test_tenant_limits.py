@@ -18,6 +18,7 @@ from fairlead_testing.planner.ingresses import build_ingress
 from fairlead_testing.planner.world import ONE_SERVER, World, build_cluster, build_node, build_spec
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.cni import CONFLIST
+from fairlead_wire.protocol.facts import Capability
 
 RELEASED = replace(build_cluster(tenants={"shop": {}}), edition=Edition.RECORDED_VERSIONS)
 STAGING = {"namespaces": {"staging": {}}}
@@ -152,7 +153,7 @@ def test_bandwidth_adds_the_cni_plugin_and_replaces_no_component(runtime):
         [config] = (json.loads(file.content) for file in assignment.files if file.path == CONFLIST)
         return [plugin["type"] for plugin in config["plugins"]]
 
-    world = run(build_cluster(runtime=runtime, tenants={"shop": {}}))
+    world = run(build_cluster(runtime=runtime, tenants={"shop": {}}), capabilities=tuple(Capability))
     before = world.assignments["id-lab-1"]
     world.cluster = build_cluster(2, runtime=runtime, tenants={"shop": {"bandwidth": "100M"}})
     world.run()
