@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
+from fairlead_controller.plan.desired.addons.tenant_limits import SCRATCH
 from fairlead_controller.plan.desired.certificates import get_tenant_user_name
 from fairlead_testing.lab.plain_control_plane import run_empty_control_plane
 from fairlead_testing.lab.workloads import eventually
@@ -35,12 +36,12 @@ def get_rejection(result):
     return result["message"] if result["kind"] == "Status" else ""
 
 
-def apply_tenants(api, tenants, edition=LATEST_EDITION):
+def apply_tenants(api, tenants, edition=LATEST_EDITION, kinds=KINDS):
     tenants = {name: {"admins": ["alice"], **settings} for name, settings in tenants.items()}
     world = World((build_node(),), replace(build_cluster(tenants=tenants), edition=edition))
     world.run()
     for spec in sorted(world.assignments["id-lab-1"].objects, key=lambda item: not item.name.startswith("namespace/")):
-        if spec.name.startswith(KINDS) or spec.name.endswith("/tenant-admins"):
+        if spec.name.startswith(kinds) or spec.name.endswith("/tenant-admins"):
             path = f"{spec.path}?fieldManager=test&force=true"
             assert not get_rejection(send(api, "PATCH", path, json.loads(spec.manifest), APPLY))
 
@@ -179,3 +180,16 @@ def test_rollback_to_an_earlier_edition_lifts_the_limits(api):
     assert not is_unlimited()
     apply_tenants(api, {"undone": {}}, Edition.RECORDED_VERSIONS)
     eventually(is_unlimited, "the limits are lifted", 60)
+
+
+def test_default_scratch_quota_fits_all_pods_with_a_sidecar_but_no_huge_limit(api):
+    apply_tenants(api, {"full": {"memory": "16Gi"}}, kinds=(*KINDS, "resourcequota/"))
+    path = "/api/v1/namespaces/full/resourcequotas/tenant"
+    hard = api.request("GET", path).json()["spec"]["hard"]
+    status = {"status": {"hard": hard, "used": dict.fromkeys(hard, "0")}}  # as kube-controller-manager would
+    assert not get_rejection(send(api, "PATCH", f"{path}/status", status, MERGE))
+    huge = build_pod(containers=[{"name": "main", "image": "nginx", "resources": {"limits": {SCRATCH: "900Ti"}}}])
+    eventually(lambda: "exceeded quota" in get_rejection(create(api, "full", "pods", huge)), "the quota is active")
+    containers = [{"name": name, "image": "nginx"} for name in ("main", "sidecar")]
+    for number in range(20):
+        assert not get_rejection(create(api, "full", "pods", build_pod(name=f"p{number}", containers=containers), ""))
