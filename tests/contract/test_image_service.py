@@ -290,6 +290,18 @@ def test_own_images_come_only_from_the_fleet(node, start_registry):
     assert mirror.paths == []
 
 
+def test_tenant_image_comes_only_from_the_fleet_and_only_under_its_name(node, start_registry):
+    fleet, other = start_registry(), start_registry()
+    name = "lab.fairlead.internal/shop/web"
+    accesses = {"lab.fairlead.internal": ExternalRegistry((other.address,))}
+    node.set_sources(ImageSources((fleet.address,), {f"{name}:1": FleetImage(fleet.digest, fleet.image_id)}, accesses))
+    assert_pulls_from(node, f"{name}:1", fleet)
+    for reference in (f"{name}:2", f"{name}@{other.digest}", f"{other.address}/app@{fleet.digest}"):
+        with pytest.raises(grpc.RpcError, match="fairlead images ls"):
+            node.pull(reference)
+    assert other.paths == []
+
+
 def test_failed_pull_reports_the_error_of_every_source(node, start_registry):
     mirror = start_registry("robot:secret")
     node.set_sources(ImageSources(accesses={"localhost:1": ExternalRegistry((mirror.address,))}))

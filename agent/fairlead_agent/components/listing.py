@@ -26,7 +26,7 @@ MAX_PAGE_BYTES = MAX_MESSAGE_BYTES // 2
 _RESOURCES_BY_API = {
     "/api/v1": "namespaces nodes persistentvolumeclaims persistentvolumes pods replicationcontrollers services",
     "/apis/apiextensions.k8s.io/v1": "customresourcedefinitions",
-    "/apis/apps/v1": "daemonsets deployments replicasets statefulsets",
+    "/apis/apps/v1": "controllerrevisions daemonsets deployments replicasets statefulsets",
     "/apis/batch/v1": "cronjobs jobs",
     "/apis/networking.k8s.io/v1": "ingresses networkpolicies",
     "/apis/policy/v1": "poddisruptionbudgets",

@@ -18,8 +18,10 @@ from fairlead.client.duplex import Duplex
 from fairlead_cli.client import PATIENCE_SECONDS, Client
 from fairlead_cli.images.archive import Blob
 from fairlead_cli.images.progress import StepReporter
-from fairlead_wire.errors import Unreachable
+from fairlead_wire.display.formatting import format_size
+from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.images.names import parse_image_name
+from fairlead_wire.reasons import Reason
 from fairlead_wire.util.backoff import generate_delays
 
 T = TypeVar("T")
@@ -57,7 +59,8 @@ class UploadResult:
 
     `images` are the images as the registry now stores them, one for each reference and platform. `changed` has the
     reference and digest of each new or changed image. `blobs` and `size` count the blobs and bytes that were sent.
-    `registry` is the address that nodes pull from, or empty if the controller runs no registry.
+    `registry` is the address that nodes pull from, or empty if the controller runs no registry. `deleted` has the
+    tags that were deleted to stay within a tenant's quota.
     """
 
     images: tuple[images_pb2.FleetImage, ...]
@@ -65,6 +68,7 @@ class UploadResult:
     blobs: int
     size: int
     registry: str
+    deleted: tuple[str, ...] = ()
 
 
 async def upload_images(client: Client, images: Sequence[ImageUpload], step: StepReporter) -> UploadResult:
@@ -75,13 +79,19 @@ async def upload_images(client: Client, images: Sequence[ImageUpload], step: Ste
     listing = await list_fleet_images(client)
     stored = {(image.reference, image.digest): image for image in listing.images}
     pending = [image for image in images if _get_key(image) not in stored]
+    _check_quota(pending, listing.quota_bytes)
     missing = await _find_missing_blobs(client, pending)
     await _BlobUploader(client, step, missing).upload_all()
+    deleted: list[str] = []
     for image in pending:
-        stored[_get_key(image)] = await _retry_while_unreachable(partial(_put_manifest, client, image))
+        response = await _retry_while_unreachable(partial(_put_manifest, client, image))
+        stored[_get_key(image)] = response.image
+        deleted += response.deleted_references
     results = tuple(stored[_get_key(image)] for image in images)
     size = sum(blob.size for blob in missing)
-    return UploadResult(results, frozenset(map(_get_key, pending)), len(missing), size, listing.registry)
+    return UploadResult(
+        results, frozenset(map(_get_key, pending)), len(missing), size, listing.registry, tuple(deleted)
+    )
 
 
 async def list_fleet_images(client: Client, show_builds: bool = False) -> images_pb2.ListFleetImagesResponse:
@@ -90,6 +100,18 @@ async def list_fleet_images(client: Client, show_builds: bool = False) -> images
         client.images.ListFleetImages, images_pb2.ListFleetImagesRequest(show_builds=show_builds)
     )
     return response
+
+
+def _check_quota(images: Sequence[ImageUpload], quota_bytes: int) -> None:
+    """Raise `Refused` before the upload if an image cannot fit a tenant's quota. Other users have no quota."""
+    for image in images:
+        size = sum({blob.digest: blob.size for blob in image.blobs}.values())
+        if 0 < quota_bytes < size:
+            raise Refused(
+                f"The image ({format_size(size)}) exceeds your tenant's image quota ({format_size(quota_bytes)}).",
+                "Build a smaller image, or ask a fleet admin to raise the tenant's `images` in the cluster spec.",
+                reason=Reason.IMAGE_QUOTA_EXCEEDED,
+            )
 
 
 def _get_key(image: ImageUpload) -> tuple[str, str]:
@@ -107,12 +129,13 @@ async def _find_missing_blobs(client: Client, images: Sequence[ImageUpload]) -> 
     return sorted((blobs[digest] for digest in response.digests), key=lambda blob: blob.size)
 
 
-async def _put_manifest(client: Client, image: ImageUpload) -> images_pb2.FleetImage:
+async def _put_manifest(client: Client, image: ImageUpload) -> images_pb2.PutFleetImageResponse:
     """Store an image's manifest in the registry under its reference."""
     request = images_pb2.PutFleetImageRequest(reference=image.reference, manifest=image.manifest)
-    response: Any = await client.call(client.images.PutFleetImage, request, FLUSH_TIMEOUT_SECONDS)
-    fleet_image: images_pb2.FleetImage = response.image
-    return fleet_image
+    response: images_pb2.PutFleetImageResponse = await client.call(
+        client.images.PutFleetImage, request, FLUSH_TIMEOUT_SECONDS
+    )
+    return response
 
 
 class _BlobUploader:

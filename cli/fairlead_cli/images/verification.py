@@ -43,6 +43,10 @@ def describe_verification(result: Verification | None, platform: str, stored: Co
             "Warning: New pods on some nodes may still get another image under this tag. "
             f"{_format_failures(result.unconfirmed_nodes)}"
         )
+    if result.copy_failed:
+        yield "Warning: Only the controller's server stores the image. Ask a fleet admin to run `fairlead status`."
+    if result.unconfirmed:
+        yield "Warning: New pods on some nodes may not get this image yet. To check again, repeat the push."
     yield from _warn_about_platforms(platform, stored, result.node_platforms)
 
 

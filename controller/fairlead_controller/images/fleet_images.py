@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import math
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from pathlib import Path
@@ -229,6 +230,10 @@ class StoredImages:
         await self._apply_changes(lambda: plan_prune(self.expected, tags, pinned))
         return await self._delete_unused(digests)
 
+    async def discard_blobs(self, digests: Set[str]) -> None:
+        recovered = {digest for images in self.lost.values() for image in images.values() for digest in image.blobs}
+        await self._delete_unused(digests - recovered, grace_seconds=-math.inf)
+
     async def collect_garbage(self) -> int:
         """Delete the superseded builds and the blobs that nothing needs, and return the bytes freed.
 
@@ -251,9 +256,9 @@ class StoredImages:
                 _log.info("deleted unused image blobs", bytes=freed)
             await asyncio.sleep(GC_INTERVAL_SECONDS)
 
-    async def _delete_unused(self, among: Iterable[str] | None) -> int:
+    async def _delete_unused(self, among: Iterable[str] | None, grace_seconds: float = BLOB_GRACE_SECONDS) -> int:
         """Delete unused links and blobs, and return the bytes freed. `among` limits the blobs to those digests."""
-        before = self._now() - BLOB_GRACE_SECONDS
+        before = self._now() - grace_seconds
 
         def delete_links_and_blobs() -> int:
             if foreign := self._links.find_foreign_path():

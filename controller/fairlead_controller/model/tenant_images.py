@@ -1,18 +1,116 @@
-"""The names and sizes of tenants' images in the fleet's registry."""
+"""The names and sizes of tenants' images in the fleet's registry, and the choice of the tags that a push deletes."""
 
 from __future__ import annotations
 
-from fairlead_controller.model.fleet_image import TaggedImages
-from fairlead_wire.security.identity import TenantScope
+from collections.abc import Iterable, Iterator, Mapping, Set
+from typing import Any, Protocol
+
+from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
+from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_wire.images.references import get_repository, normalize_reference
+from fairlead_wire.images.tenant_names import format_tenant_prefix, strip_registry_address
+
+MAX_IMAGES = 100
+"""Per tenant. A tag needs almost no disk space, but every agent receives the list of all images."""
+
+
+class TenantScope(Protocol):
+    """The fields of `identity.TenantScope`, whose module the model cannot import."""
+
+    @property
+    def cluster(self) -> str: ...
+
+    @property
+    def name(self) -> str: ...
 
 
 def format_image_prefix(scope: TenantScope) -> str:
-    """Return the start of the references of a tenant's images. No public registry can have a name in `.internal`."""
-    return f"{scope.cluster}.fairlead.internal/{scope.name}/"
+    """Return the start of the references of a tenant's images."""
+    return format_tenant_prefix(scope.cluster, scope.name)
+
+
+def select_tenant_images(tags: TaggedImages, scope: TenantScope) -> dict[str, PlatformImages]:
+    """Return the tags that belong to a tenant."""
+    prefix = format_image_prefix(scope)
+    return {name: images for name, images in tags.items() if name.startswith(prefix)}
 
 
 def count_image_bytes(tags: TaggedImages, scope: TenantScope) -> int:
     """Return the size of a tenant's images. A blob that several of them share counts once."""
-    prefix = format_image_prefix(scope)
-    images = (image for name, platforms in tags.items() if name.startswith(prefix) for image in platforms.values())
-    return sum({digest: size for image in images for digest, size in image.blobs.items()}.values())
+    return sum(collect_blobs(select_tenant_images(tags, scope)).values())
+
+
+def collect_blobs(tags: TaggedImages) -> dict[str, int]:
+    """Return the sizes of the images' configurations and layers, by digest."""
+    images = (image for platforms in tags.values() for image in platforms.values())
+    return {digest: size for image in images for digest, size in image.blobs.items()}
+
+
+def fits_quota(tags: TaggedImages, quota_bytes: int) -> bool:
+    """Return whether one tenant can have all of these images."""
+    return sum(map(len, tags.values())) <= MAX_IMAGES and sum(collect_blobs(tags).values()) <= quota_bytes
+
+
+def choose_expired_tags(tags: TaggedImages, kept: Set[str], quota_bytes: int) -> list[str] | None:
+    """Return the oldest tags whose deletion lets the others fit, or None if even the `kept` tags do not fit.
+
+    A tag stays if it fits next to the newer tags, for example because it shares their layers.
+    """
+    remaining = {name: images for name, images in tags.items() if name in kept}
+    if not fits_quota(remaining, quota_bytes):
+        return None
+    expired = []
+    for name in sorted(tags.keys() - kept, key=lambda name: (_get_push_time(tags[name]), name), reverse=True):
+        if fits_quota({**remaining, name: tags[name]}, quota_bytes):
+            remaining[name] = tags[name]
+        else:
+            expired.append(name)
+    return expired[::-1]
+
+
+def list_workload_images(workload: Mapping[str, Any]) -> set[str]:
+    """Return the images of a pod, or of the pod template in a workload or a ControllerRevision."""
+    return set(_find_images([workload.get("spec"), workload.get("data")]))
+
+
+def select_used_tags(tags: TaggedImages, references: Iterable[str]) -> set[str]:
+    """Return the tags that the image references of pods name, by tag, build tag or digest."""
+    names = set()
+    digests = set()
+    for reference in map(strip_registry_address, references):
+        name, _, digest = reference.partition("@")
+        if digest:
+            digests.add((get_repository(name), digest))
+        has_tag = ":" in name.rpartition("/")[2]
+        if has_tag or not digest:
+            names.add(strip_build_tag(normalize_reference(name)))
+    return {
+        name
+        for name, images in tags.items()
+        if name in names or any((get_repository(name), image.digest) in digests for image in images.values())
+    }
+
+
+def list_inherited_image_notes(tags: TaggedImages, cluster: str, new_tenants: Iterable[str]) -> Iterator[str]:
+    """Yield a plan note for each new tenant that gets the images of a deleted tenant with the same name."""
+    for tenant in sorted(new_tenants):
+        prefix = format_tenant_prefix(cluster, tenant)
+        if any(name.startswith(prefix) for name in tags):
+            yield (
+                f"The new tenant {tenant} can run and delete the existing images under {prefix}. If they belong to "
+                "another team, first delete them with `fairlead images rm`."
+            )
+
+
+def _get_push_time(images: PlatformImages) -> float:
+    return max(image.put_at for image in images.values())
+
+
+def _find_images(value: object) -> Iterator[str]:
+    if isinstance(value, dict):
+        if isinstance(image := value.get("image"), str):
+            yield image
+        value = list(value.values())
+    if isinstance(value, list):
+        for item in value:
+            yield from _find_images(item)

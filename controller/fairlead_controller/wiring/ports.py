@@ -307,6 +307,10 @@ class FleetImages(Protocol):
         """
         ...
 
+    async def discard_blobs(self, digests: Set[str]) -> None:
+        """Delete these blobs without a grace period, unless an image needs them. Raises `FairleadError`."""
+        ...
+
     async def delete(self, deletion: ImageDeletion) -> DeletionResult:
         """Delete a tag with the builds that no cluster needs, or one build. Raises `Missing` or `Refused`."""
         ...

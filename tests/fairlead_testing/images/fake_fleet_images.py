@@ -66,6 +66,9 @@ class FakeFleetImages:
     async def put(self, reference: str, manifest: bytes) -> FleetImage:
         raise NotImplementedError
 
+    async def discard_blobs(self, digests: Iterable[str]) -> None:
+        raise NotImplementedError
+
     async def delete(self, deletion: ImageDeletion) -> DeletionResult:
         size = self.size
         self._apply_changes(plan_deletion(self.inventory, deletion, frozenset()))

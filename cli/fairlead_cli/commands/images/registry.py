@@ -11,10 +11,11 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import images_pb2
+from fairlead_cli import contexts
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.client import Client
-from fairlead_cli.framework.options import DryRunFlag, YesFlag, run_with_client
+from fairlead_cli.framework.options import DryRunFlag, YesFlag, get_global_options, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
     ListOutputOption,
@@ -31,6 +32,7 @@ from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.render import show_progress
 from fairlead_cli.images.upload import ImageUpload, UploadResult, list_fleet_images, upload_images
 from fairlead_cli.images.verification import describe_verification, verify_image
+from fairlead_cli.membership import find_own_tenant
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.missing_images import format_image_count
 from fairlead_cli.render.plain_values import to_plain
@@ -41,7 +43,9 @@ from fairlead_wire.errors import Missing
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import normalize_platform
+from fairlead_wire.images.tenant_names import qualify_tenant_image
 from fairlead_wire.reasons import Reason
+from fairlead_wire.security.identity import TenantScope
 
 # Deleting is limited by disk speed, and waits for any running garbage collection.
 DELETE_TIMEOUT_SECONDS = 120.0
@@ -68,17 +72,19 @@ def ls(
 ) -> None:
     """List the images in the fleet's registry.
 
-    An image has one row for each platform.
+    An image has one row for each platform. A tenant's member sees the tenant's images and quota.
     """
     listing = run_with_client(context, lambda client: list_fleet_images(client, show_builds))
     names = dict.fromkeys(image.reference for image in listing.images)
     print_list(output, to_plain(listing), names, lambda _: format_images_table(listing, time.time()))
     if output in (ListFormat.TABLE, ListFormat.WIDE):
-        print_err(
-            NO_REGISTRY
-            if not listing.registry
-            else f"{format_registry_summary(listing)} {format_pull_sources(listing)}"
-        )
+        if not listing.registry:
+            print_err(NO_REGISTRY)
+        elif _find_tenant(context):
+            used = format_size(listing.size_bytes) or "0"
+            print_err(f"Your tenant's images use {used} of {format_size(listing.quota_bytes) or 0}.")
+        else:
+            print_err(f"{format_registry_summary(listing)} {format_pull_sources(listing)}")
         for image in listing.lost_images:
             print_err(f"{'Recovering' if listing.refilling else 'Lost'}: {image.reference} ({image.platform})")
 
@@ -102,8 +108,12 @@ def push(
 
     The image replaces only the image of the same platform. For nodes of several platforms, push each platform's image
     under the same name.
+
+    A tenant's member pushes to CLUSTER.fairlead.internal/TENANT/, and pods must use the printed reference. If the
+    tenant's quota is full, the push deletes the oldest tags that no workload uses.
     """
-    reference = str(parse_image_name(target or name))
+    tenant = _find_tenant(context)
+    reference = _qualify_name(target or name, tenant)
     docker = EngineImages(engine)
     image_id = docker.get_image_id(name)
     if image_id is None:
@@ -120,21 +130,27 @@ def push(
     else:
         result = _push_image(context, docker, name, reference)
     [image] = result.images
+    for deleted in result.deleted:
+        print_err(f"Deleted {deleted} to stay within the tenant's image quota. No workload used it.")
     verification = run_with_client(context, lambda client: verify_image(client, reference))
     platforms = {image.platform, *(item.platform for item in listing.images if item.reference == reference)}
-    print_err(
-        "Note: Every node and user of the fleet can pull this image. For pods on containerd, it takes precedence over "
-        "a public image with the same name and tag, in every cluster."
-    )
+    pull_prefix = listing.pull_prefix
+    if tenant is None:
+        pull_prefix = f"{result.registry}/" if result.registry else ""
+        print_err(
+            "Note: Every node and user of the fleet can pull this image. For pods on containerd, it takes precedence "
+            "over a public image with the same name and tag, in every cluster."
+        )
     if output is OutputFormat.TABLE:
         print_err(format_upload_result(result))
     for line in describe_verification(verification, image.platform, platforms):
         print_err(line)
     if output is OutputFormat.TABLE:
-        print_out(f"{result.registry}/{image.reference}" if result.registry else image.reference)
+        print_out(pull_prefix + image.reference)
     else:
         nodes = to_plain(verification) if verification is not None else {}
-        print_out(format_document(output, {**upload_result_to_plain(result), **nodes}))
+        names = {"pod_image": pull_prefix + image.reference, "deleted_references": list(result.deleted)}
+        print_out(format_document(output, {**upload_result_to_plain(result), **nodes, **names}))
 
 
 def rm(
@@ -157,8 +173,11 @@ def rm(
 
     Builds that a cluster needs are kept unless you add --force. Copies on nodes are not deleted. Layers that no other
     image uses are deleted to free disk space. If a layer was uploaded in the last hour, its space is freed later.
+
+    A tenant's member needs --force to delete an image that a workload uses.
     """
-    references = [str(parse_image_name(name)) for name in names]
+    tenant = _find_tenant(context)
+    references = [_qualify_name(name, tenant) for name in names]
     platform = normalize_platform(platform)
     results: list[dict[str, object]] = []
     if dry_run:
@@ -261,6 +280,15 @@ def upload_result_to_plain(result: UploadResult) -> dict[str, object]:
     """Convert the result of an upload to a dict for JSON or YAML output."""
     images = [{**to_plain(image), "new": (image.reference, image.digest) in result.changed} for image in result.images]
     return {"registry": result.registry, "images": images, "sent_blobs": result.blobs, "sent_bytes": result.size}
+
+
+def _find_tenant(context: typer.Context) -> TenantScope | None:
+    return find_own_tenant(contexts.find(get_global_options(context).context))
+
+
+def _qualify_name(name: str, tenant: TenantScope | None) -> str:
+    """Return the full reference of an image in the fleet's registry. Raises `Invalid`."""
+    return qualify_tenant_image(name, tenant.cluster, tenant.name) if tenant else str(parse_image_name(name))
 
 
 def _push_image(context: typer.Context, docker: EngineImages, name: str, reference: str) -> UploadResult:

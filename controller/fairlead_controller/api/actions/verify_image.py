@@ -19,8 +19,8 @@ from fairlead_wire.reasons import Reason
 SYNC_TIMEOUT_SECONDS = 30.0
 
 
-async def verify_image(deps: ApiDependencies, reference: str) -> images_pb2.VerifyFleetImageResponse:
-    """Wait for the holders and then for all nodes, and return those that have failed. Raises `Missing`.
+async def verify_image(deps: ApiDependencies, reference: str, cluster: str = "") -> images_pb2.VerifyFleetImageResponse:
+    """Wait for the holders and then for the nodes of one or all clusters, and return the failures. Raises `Missing`.
 
     The first push starts the holders' seeds. The sources that nodes confirm afterward therefore list those seeds.
     """
@@ -34,7 +34,7 @@ async def verify_image(deps: ApiDependencies, reference: str) -> images_pb2.Veri
     copies = await _copy_to_holders(deps, list_pushed_images({reference: images}))
     enrolled, claims = await deps.store.read(lambda repositories: (repositories.nodes.all(), repositories.claims.all()))
     nodes = [node for node in enrolled if not node.revoked]
-    member_ids = {claim.node_id for claim in claims}
+    member_ids = {claim.node_id for claim in claims if cluster in ("", claim.cluster)}
     members = [node for node in nodes if node.id in member_ids]
     connected = deps.sessions.get_connected_ids()
     failures = await asyncio.gather(*(_sync_sources(deps, node, node.id in connected) for node in members))
@@ -42,7 +42,16 @@ async def verify_image(deps: ApiDependencies, reference: str) -> images_pb2.Veri
         unconfirmed_nodes=_list_failures({node.name: text for node, text in zip(members, failures, strict=True)}),
         copy_nodes=sorted(name for name, failure in copies.items() if not failure),
         failed_copies=_list_failures(copies),
-        node_platforms=sorted({node.platform for node in nodes}),
+        node_platforms=sorted({node.platform for node in (members if cluster else nodes)}),
+    )
+
+
+def hide_nodes(response: images_pb2.VerifyFleetImageResponse) -> images_pb2.VerifyFleetImageResponse:
+    """Return a verification for a tenant's member, without the names, number and errors of nodes."""
+    return images_pb2.VerifyFleetImageResponse(
+        node_platforms=response.node_platforms,
+        unconfirmed=bool(response.unconfirmed_nodes),
+        copy_failed=bool(response.failed_copies) and not response.copy_nodes,
     )
 
 

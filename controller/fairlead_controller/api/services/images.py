@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 from typing import Any
 
 from fairlead.api.v1 import images_pb2
 from fairlead_controller.api import mutations
+from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions.missing_images import NodeImageService
 from fairlead_controller.api.actions.prune_images import delete_tags, describe_pruned, read_image_use
 from fairlead_controller.api.actions.running_images import describe_running_images, require_running_layer
-from fairlead_controller.api.actions.verify_image import verify_image
+from fairlead_controller.api.actions.tenant_images import TenantImages, get_quota_bytes, require_own_image
+from fairlead_controller.api.actions.verify_image import hide_nodes, verify_image
+from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.fleet_image import FleetImage, ImageDeletion
+from fairlead_controller.model.tenant_images import count_image_bytes, format_image_prefix
 from fairlead_controller.plan.rollout.superseded_images import select_superseded
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.images.names import parse_image_name
@@ -32,32 +36,49 @@ UPLOAD_ORDER_HINT = "Send the digest and size in the first message, then only da
 class ImageService(NodeImageService):
     """Lists, uploads and deletes the images in the fleet's registry. The base class handles images on nodes."""
 
+    def __init__(self, deps: ApiDependencies) -> None:
+        super().__init__(deps)
+        self._tenants = TenantImages(deps)
+
     async def ListFleetImages(
         self, request: images_pb2.ListFleetImagesRequest, context: Any
     ) -> images_pb2.ListFleetImagesResponse:
-        """Return the images in the fleet's registry, and the seed node of each zone."""
+        """Return the fleet's images and the seed node of each zone, or only the images of a member's tenant."""
+        tenant = get_caller().tenant
+        prefix = format_image_prefix(tenant) if tenant else ""
         images = self._deps.images
         inventory = images.inventory
         listed = {**inventory.tags, **(inventory.builds if request.show_builds else {})}
         image_messages = [
             _build_image_message(image, name in inventory.builds and name not in inventory.current_builds)
             for name in sorted(listed)
+            if name.startswith(prefix)
             for _, image in sorted(listed[name].items())
         ]
-        return images_pb2.ListFleetImagesResponse(
+        response = images_pb2.ListFleetImagesResponse(
             images=image_messages,
             registry=images.registry,
-            size_bytes=images.size,
-            seeds=await self._list_zone_seeds(),
             stores_platforms=True,
             lost_images=[
                 _build_image_message(image)
                 for name in sorted(images.lost)
+                if name.startswith(prefix)
                 for _, image in sorted(images.lost[name].items())
                 if request.show_builds or name in images.expected.tags
             ],
-            refilling=bool(images.recovering),
+            refilling=any(name.startswith(prefix) for name in images.recovering),
         )
+        if tenant is None:
+            response.size_bytes = images.size
+            response.seeds.extend(await self._list_zone_seeds())
+            return response
+        spec = await self._tenants.read_spec(tenant)
+        response.size_bytes = count_image_bytes(images.expected.tags, tenant)
+        response.quota_bytes = get_quota_bytes(spec, tenant)
+        runtimes = {spec.runtime, *(pool.runtime for pool in spec.pools.values())}
+        if "docker" in runtimes and images.registry:
+            response.pull_prefix = f"{images.registry}/"
+        return response
 
     async def _list_zone_seeds(self) -> list[images_pb2.ZoneSeed]:
         """Return an API message for each zone's seed, the node that serves the fleet's images to that zone."""
@@ -90,6 +111,10 @@ class ImageService(NodeImageService):
                 f"The request has too many digests ({len(request.digests)}).",
                 f"Send at most {MAX_DIGESTS} per request.",
             )
+        if tenant := get_caller().tenant:
+            to_upload = await self._tenants.find_missing_blobs(tenant, request.digests)
+            return images_pb2.FindMissingBlobsResponse(digests=to_upload)
+        self._tenants.protect_blobs(request.digests)
         missing = await asyncio.to_thread(self._deps.images.find_missing_blobs, list(request.digests))
         return images_pb2.FindMissingBlobsResponse(digests=missing)
 
@@ -104,24 +129,41 @@ class ImageService(NodeImageService):
         first = await _read_upload_message(messages)
         if first is None or first.WhichOneof("part") != "head":
             raise Invalid("The first message of an upload must specify the blob's digest and size.", UPLOAD_ORDER_HINT)
-        await self._deps.images.add_blob(first.head.digest, first.head.size_bytes, _read_chunks(messages))
+        head = first.head
+        if tenant := get_caller().tenant:
+            await self._tenants.add_blob(tenant, head.digest, head.size_bytes, _read_chunks(messages))
+        else:
+            self._tenants.protect_blobs([head.digest])
+            await self._deps.images.add_blob(head.digest, head.size_bytes, _read_chunks(messages))
         return images_pb2.UploadBlobResponse()
 
     async def PutFleetImage(
         self, request: images_pb2.PutFleetImageRequest, context: Any
     ) -> images_pb2.PutFleetImageResponse:
         """Add an image to the registry, from its manifest and previously uploaded blobs."""
-        image = await self._deps.images.put(request.reference, request.manifest)
+        deleted: Sequence[str] = ()
+        if tenant := get_caller().tenant:
+            reference = str(parse_image_name(request.reference))
+            image, deleted = await self._tenants.put(tenant, reference, request.manifest)
+        else:
+            image = await self._deps.images.put(request.reference, request.manifest)
         await self._record_event(
             "image-added", f"Added image {image.reference} ({image.platform}, {image.digest}) to the fleet's registry."
         )
-        return images_pb2.PutFleetImageResponse(image=_build_image_message(image))
+        if deleted:
+            message = f"Removed unused images to stay within the quota of tenant {tenant}: {', '.join(deleted)}."
+            await self._record_event("image-removed", message)
+        return images_pb2.PutFleetImageResponse(image=_build_image_message(image), deleted_references=deleted)
 
     async def VerifyFleetImage(
         self, request: images_pb2.VerifyFleetImageRequest, context: Any
     ) -> images_pb2.VerifyFleetImageResponse:
         """Wait until other nodes have a copy of an image, and until new pods get it."""
-        return await verify_image(self._deps, str(parse_image_name(request.reference)))
+        reference = str(parse_image_name(request.reference))
+        if tenant := get_caller().tenant:
+            require_own_image(tenant, reference)
+            return hide_nodes(await verify_image(self._deps, reference, tenant.cluster))
+        return await verify_image(self._deps, reference)
 
     async def DeleteFleetImage(
         self, request: images_pb2.DeleteFleetImageRequest, context: Any
@@ -129,7 +171,11 @@ class ImageService(NodeImageService):
         """Delete an image from the registry and return the number of bytes freed."""
         reference = str(parse_image_name(request.reference))
         platform = normalize_platform(request.platform)
-        result = await self._deps.images.delete(ImageDeletion(reference, platform, request.force))
+        deletion = ImageDeletion(reference, platform, request.force)
+        if tenant := get_caller().tenant:
+            result = await self._tenants.delete(tenant, deletion)
+        else:
+            result = await self._deps.images.delete(deletion)
         subject = f"{reference} ({platform})" if platform else reference
         await self._record_event("image-removed", f"Removed image {subject} from the fleet's registry.")
         return images_pb2.DeleteFleetImageResponse(freed_bytes=result.freed_bytes, kept_builds=result.kept_builds)

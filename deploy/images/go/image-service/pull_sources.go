@@ -20,6 +20,9 @@ const (
 // Anyone could publish Fairlead's own images on Docker Hub.
 const ownImagePrefix = "docker.io/fairlead/"
 
+// Only the fleet has the images of tenants. fairlead_wire/images/tenant_names.py has the same domain.
+const tenantHostSuffix = ".fairlead.internal"
+
 // pullSources lists the places that can have an image, other than the registry in its name.
 type pullSources struct {
 	FleetRegistries []string              `json:"fleet_registries"`
@@ -88,6 +91,32 @@ func isOwnImage(image reference.Named) bool {
 	return strings.HasPrefix(image.Name(), ownImagePrefix)
 }
 
+func isTenantImage(name string) bool {
+	host, _, _ := strings.Cut(name, "/")
+	return strings.HasSuffix(strings.ToLower(host), tenantHostSuffix)
+}
+
+// hasForeignDigest returns whether a reference has the digest of a tenant's image under another name. containerd would
+// take that image from its content store as soon as any registry confirms the digest.
+func (s pullSources) hasForeignDigest(image reference.Named) bool {
+	pinned, isPinned := image.(reference.Digested)
+	if !isPinned {
+		return false
+	}
+	isForeign := false
+	for name, found := range s.FleetImages {
+		if found.Digest != pinned.Digest().String() {
+			continue
+		}
+		// The fleet's registry and its seeds serve an image under their address.
+		if strings.HasPrefix(name, image.Name()+":") || strings.HasPrefix(name, reference.Path(image)+":") {
+			return false
+		}
+		isForeign = isForeign || isTenantImage(name)
+	}
+	return isForeign
+}
+
 // listCandidates returns the names to try, in order. The fleet's have a digest, so a seed cannot substitute an image.
 func (s pullSources) listCandidates(image reference.Named) (candidates []candidate) {
 	inFleet, isListed := s.findFleetImage(image)
@@ -102,7 +131,7 @@ func (s pullSources) listCandidates(image reference.Named) (candidates []candida
 	}
 	_, isPinned := image.(reference.Digested)
 	isPushedTag := isListed && !inFleet.IsPublic && !isPinned
-	if isPushedTag || isOwnImage(image) {
+	if isPushedTag || isOwnImage(image) || isTenantImage(image.Name()) || s.hasForeignDigest(image) {
 		return candidates
 	}
 	registry, path, _ := strings.Cut(image.String(), "/")

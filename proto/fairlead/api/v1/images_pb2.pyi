@@ -162,14 +162,24 @@ class ListFleetImagesResponse(_message.Message):
     STORES_PLATFORMS_FIELD_NUMBER: _builtins.int
     LOST_IMAGES_FIELD_NUMBER: _builtins.int
     REFILLING_FIELD_NUMBER: _builtins.int
+    QUOTA_BYTES_FIELD_NUMBER: _builtins.int
+    PULL_PREFIX_FIELD_NUMBER: _builtins.int
     registry: _builtins.str
     """The endpoint of the fleet registry, in the format `HOST:PORT`. Empty if the controller does not run a registry."""
     size_bytes: _builtins.int
-    """The disk space that all images use on the controller, in bytes. Shared layers are counted once."""
+    """The disk space that all images use on the controller, in bytes. Shared layers are counted once. For a tenant's
+    member, only the tenant's images are counted.
+    """
     stores_platforms: _builtins.bool
     """Always true. False from an older controller, on which an image replaces the images of all other platforms."""
     refilling: _builtins.bool
     """Whether the controller is recovering lost images from the nodes."""
+    quota_bytes: _builtins.int
+    """For a tenant's member: the tenant's image quota, in bytes."""
+    pull_prefix: _builtins.str
+    """For a tenant's member: the text that pods need before a reference, such as `192.0.2.10:7072/`. Empty if all pods
+    run on containerd.
+    """
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
         """The images, sorted by reference and platform."""
@@ -192,10 +202,12 @@ class ListFleetImagesResponse(_message.Message):
         stores_platforms: _builtins.bool = ...,
         lost_images: _abc.Iterable[Global___FleetImage] | None = ...,
         refilling: _builtins.bool = ...,
+        quota_bytes: _builtins.int = ...,
+        pull_prefix: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "lost_images", b"lost_images", "refilling", b"refilling", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes", "stores_platforms", b"stores_platforms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "lost_images", b"lost_images", "pull_prefix", b"pull_prefix", "quota_bytes", b"quota_bytes", "refilling", b"refilling", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes", "stores_platforms", b"stores_platforms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -357,18 +369,24 @@ class PutFleetImageResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IMAGE_FIELD_NUMBER: _builtins.int
+    DELETED_REFERENCES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def image(self) -> Global___FleetImage:
         """The stored image, which nodes can now pull."""
+
+    @_builtins.property
+    def deleted_references(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For a tenant's member: the unused tags that were deleted to stay within the quota, oldest first."""
 
     def __init__(
         self,
         *,
         image: Global___FleetImage | None = ...,
+        deleted_references: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["image", b"image"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_references", b"deleted_references", "image", b"image"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -432,6 +450,12 @@ class VerifyFleetImageResponse(_message.Message):
     COPY_NODES_FIELD_NUMBER: _builtins.int
     FAILED_COPIES_FIELD_NUMBER: _builtins.int
     NODE_PLATFORMS_FIELD_NUMBER: _builtins.int
+    UNCONFIRMED_FIELD_NUMBER: _builtins.int
+    COPY_FAILED_FIELD_NUMBER: _builtins.int
+    unconfirmed: _builtins.bool
+    """For a tenant's member, who gets no node names: whether a node of the tenant's cluster has not confirmed the image."""
+    copy_failed: _builtins.bool
+    """For a tenant's member: whether all nodes that should store a copy have failed."""
     @_builtins.property
     def unconfirmed_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageNodeFailure]:
         """The nodes of clusters on which a new pod may still get another image under the reference, sorted by name."""
@@ -455,10 +479,12 @@ class VerifyFleetImageResponse(_message.Message):
         copy_nodes: _abc.Iterable[_builtins.str] | None = ...,
         failed_copies: _abc.Iterable[Global___ImageNodeFailure] | None = ...,
         node_platforms: _abc.Iterable[_builtins.str] | None = ...,
+        unconfirmed: _builtins.bool = ...,
+        copy_failed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_nodes", b"copy_nodes", "failed_copies", b"failed_copies", "node_platforms", b"node_platforms", "unconfirmed_nodes", b"unconfirmed_nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_failed", b"copy_failed", "copy_nodes", b"copy_nodes", "failed_copies", b"failed_copies", "node_platforms", b"node_platforms", "unconfirmed", b"unconfirmed", "unconfirmed_nodes", b"unconfirmed_nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -478,7 +504,9 @@ class DeleteFleetImageRequest(_message.Message):
     platform: _builtins.str
     """The platform whose image to delete, such as `linux/arm64`. If empty, the images of all platforms are deleted."""
     force: _builtins.bool
-    """Whether to also delete the builds that clusters need to add nodes or to roll back."""
+    """Whether to also delete the builds that clusters need to add nodes or to roll back. For a tenant's member: whether
+    to delete an image that a workload uses.
+    """
     def __init__(
         self,
         *,

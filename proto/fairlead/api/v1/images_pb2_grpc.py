@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class ImageServiceStub:
-    """Manages images in the fleet registry and prefetches images to nodes.
+    """Manages images in the fleet registry and prefetches images to nodes. A tenant's member has access only to the
+    references that start with `CLUSTER.fairlead.internal/TENANT/`, and to the blobs that the tenant has uploaded.
     """
 
     def __init__(self, channel):
@@ -93,7 +94,8 @@ class ImageServiceStub:
 
 
 class ImageServiceServicer:
-    """Manages images in the fleet registry and prefetches images to nodes.
+    """Manages images in the fleet registry and prefetches images to nodes. A tenant's member has access only to the
+    references that start with `CLUSTER.fairlead.internal/TENANT/`, and to the blobs that the tenant has uploaded.
     """
 
     def ListFleetImages(self, request, context):
@@ -240,7 +242,8 @@ def add_ImageServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ImageService:
-    """Manages images in the fleet registry and prefetches images to nodes.
+    """Manages images in the fleet registry and prefetches images to nodes. A tenant's member has access only to the
+    references that start with `CLUSTER.fairlead.internal/TENANT/`, and to the blobs that the tenant has uploaded.
     """
 
     @staticmethod

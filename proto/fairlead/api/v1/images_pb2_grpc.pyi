@@ -27,7 +27,9 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ImageServiceStub:
-    """Manages images in the fleet registry and prefetches images to nodes."""
+    """Manages images in the fleet registry and prefetches images to nodes. A tenant's member has access only to the
+    references that start with `CLUSTER.fairlead.internal/TENANT/`, and to the blobs that the tenant has uploaded.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -58,7 +60,9 @@ class ImageServiceStub:
 
 @_typing.type_check_only
 class ImageServiceAsyncStub(ImageServiceStub):
-    """Manages images in the fleet registry and prefetches images to nodes."""
+    """Manages images in the fleet registry and prefetches images to nodes. A tenant's member has access only to the
+    references that start with `CLUSTER.fairlead.internal/TENANT/`, and to the blobs that the tenant has uploaded.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListFleetImages: _aio.UnaryUnaryMultiCallable[_images_pb2.ListFleetImagesRequest, _images_pb2.ListFleetImagesResponse]  # type: ignore[assignment]
@@ -85,7 +89,9 @@ class ImageServiceAsyncStub(ImageServiceStub):
     """Pulls the images for a cluster spec to the nodes in parallel and streams the progress. Changes nothing else."""
 
 class ImageServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages images in the fleet registry and prefetches images to nodes."""
+    """Manages images in the fleet registry and prefetches images to nodes. A tenant's member has access only to the
+    references that start with `CLUSTER.fairlead.internal/TENANT/`, and to the blobs that the tenant has uploaded.
+    """
 
     @_abc_1.abstractmethod
     def ListFleetImages(

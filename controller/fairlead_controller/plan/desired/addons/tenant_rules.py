@@ -20,6 +20,7 @@ from fairlead_controller.plan.k8s_objects import (
     RBAC,
     Document,
 )
+from fairlead_wire.images.tenant_names import TENANT_DOMAIN
 
 ADMINS_BINDING = "tenant-admins"
 TENANT_LABEL, RUNTIME_LABEL = "fairlead.dev/tenant", "fairlead.dev/runtime"
@@ -251,6 +252,45 @@ def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[
             build_match_constraints("pods pods/ephemeralcontainers", label=TENANT_LABEL),
             _NO_FAIRLEAD_IMAGE_PULLS,
         )
+
+
+def build_private_image_policy(cluster: Cluster) -> Iterator[Document]:
+    """Yield the policy that keeps a tenant's pods from running the pushed images of other tenants.
+
+    A node also finds an image by a prefix of its ID, and under the address of the registry or seed that provided it.
+    """
+    if cluster.edition < Edition.TENANT_MEMBERS:
+        return
+    tenant = f"namespaceObject.metadata.labels['{TENANT_LABEL}']"
+    host = f"{cluster.name}.{TENANT_DOMAIN}"
+    own_prefix = f"'^([^/]+/)?{host.replace('.', '[.]')}/' + {tenant} + '/'"
+    # An existing pod keeps its images, so that its labels and finalizers can still change.
+    is_unchanged = f"(oldObject != null && image in {_list_images('oldObject')})"
+    rules = (
+        (
+            f"!image.lowerAscii().contains('{TENANT_DOMAIN}') || image.matches({own_prefix})",
+            f"a tenant can run only its own pushed images; use a name that starts with {host}/TENANT/",
+        ),
+        (
+            "!image.matches('^(sha256:)?[0-9a-f]+$')",
+            "a tenant cannot run an image by its ID; use a name with a tag, such as nginx:latest",
+        ),
+    )
+    yield from build_validating_policy(
+        "fairlead-tenant-private-images",
+        build_match_constraints("pods pods/ephemeralcontainers", label=TENANT_LABEL),
+        *((f"{_list_images('object')}.all(image, {rule} || {is_unchanged})", message) for rule, message in rules),
+    )
+
+
+def _list_images(pod: str) -> str:
+    """Return a CEL expression for the images of a pod's containers and image volumes."""
+    lists = [
+        f"{pod}.spec.?{field}.orValue([]).map(c, c.image)"
+        for field in ("containers", "initContainers", "ephemeralContainers")
+    ]
+    lists.append(f"{pod}.spec.?volumes.orValue([]).map(v, v.?image.?reference.orValue(''))")
+    return f"({' + '.join(lists)})"
 
 
 def _build_access_policies() -> Iterator[Document]:

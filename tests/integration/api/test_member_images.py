@@ -1,0 +1,318 @@
+"""Members push, list and delete only their tenant's images, through the API and the CLI of a real controller."""
+
+from __future__ import annotations
+
+import io
+import json
+import tarfile
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+
+from fairlead.api.v1 import images_pb2 as pb
+from fairlead.api.v1 import images_pb2_grpc
+from fairlead_cli import contexts
+from fairlead_cli.images.engine import EngineImages
+from fairlead_controller.api.actions import tenant_images
+from fairlead_controller.model.edition import Edition
+from fairlead_testing.controller.api_server import ThreadedServer, open_user_channel
+from fairlead_testing.controller.cli_runner import SPEC, Run
+from fairlead_testing.controller.fake_agent import FakeAgent
+from fairlead_testing.images.fleet_images import SmallImage, build_small_image, compute_digest, upload_image
+from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
+from fairlead_wire.protocol.grpc_status import from_rpc_error
+from fairlead_wire.reasons import Reason
+from fairlead_wire.security.identity import Role
+
+SHOP, BLOG = "lab.fairlead.internal/shop/", "lab.fairlead.internal/blog/"
+REGISTRY = "192.0.2.10:7072"
+QUOTA_BYTES = 35_000
+"""Has room for three images with one layer of 10 KiB."""
+SHOP_SPEC = "    shop: {images: 0.035M, namespaces: {staging: {}}}\n"
+TENANTS = f"  tenants:\n    blog: {{}}\n{SHOP_SPEC}"
+
+
+@dataclass
+class Member:
+    """Calls the image service as a tenant's developer."""
+
+    beside: ThreadedServer
+    tenant: str
+
+    def call(self, method: str, request: Any) -> Any:
+        async def send() -> Any:
+            name, scope = f"ci@{self.tenant}.lab", (f"lab/{self.tenant}",)
+            async with open_user_channel(self.beside.server, Role.TENANT_DEVELOPER, name, clusters=scope) as channel:
+                try:
+                    return await getattr(images_pb2_grpc.ImageServiceStub(channel), method)(request, timeout=20)
+                except grpc.aio.AioRpcError as error:
+                    raise from_rpc_error(error) from None
+
+        return self.beside.do(send())
+
+    def upload(self, content: bytes, digest: str = "") -> None:
+        head = pb.BlobHead(digest=digest or compute_digest(content), size_bytes=len(content))
+        self.call("UploadBlob", iter([pb.UploadBlobRequest(head=head), pb.UploadBlobRequest(data=content)]))
+
+    def find_missing(self, image: SmallImage) -> list[str]:
+        return list(self.call("FindMissingBlobs", pb.FindMissingBlobsRequest(digests=image.blobs)).digests)
+
+    def put(self, reference: str, manifest: bytes) -> list[str]:
+        request = pb.PutFleetImageRequest(reference=reference, manifest=manifest)
+        return list(self.call("PutFleetImage", request).deleted_references)
+
+    def push(self, reference: str, image: SmallImage) -> list[str]:
+        """Return the tags that the push deleted."""
+        for digest in self.find_missing(image):
+            self.upload(image.blobs[digest])
+        return self.put(reference, image.manifest)
+
+    def delete(self, reference: str, force: bool = False) -> int:
+        return int(
+            self.call("DeleteFleetImage", pb.DeleteFleetImageRequest(reference=reference, force=force)).freed_bytes
+        )
+
+
+@pytest.fixture
+def agent(beside: ThreadedServer, fairlead: Run, spec: Path) -> FakeAgent:
+    agent = beside.agent("lab-1")
+    spec.write_text(SPEC + TENANTS)
+    result = fairlead("apply", "-f", "cluster.yaml")
+    assert result.code == 0, result.err
+
+    async def enable_registry() -> None:
+        beside.server.images.set_registry_endpoint(REGISTRY)
+
+    beside.do(enable_registry())
+    return agent
+
+
+@pytest.fixture
+def shop(beside: ThreadedServer, agent: FakeAgent) -> Member:
+    return Member(beside, "shop")
+
+
+@pytest.fixture
+def blog(beside: ThreadedServer, agent: FakeAgent) -> Member:
+    return Member(beside, "blog")
+
+
+def build_version(number: int) -> SmallImage:
+    return build_small_image(b"version %d" % number)
+
+
+def build_workload(namespace: str, image: str) -> dict[str, Any]:
+    return {"metadata": {"namespace": namespace}, "spec": {"template": {"spec": {"containers": [{"image": image}]}}}}
+
+
+def fill_quota(shop: Member) -> None:
+    for number in (1, 2, 3):
+        assert shop.push(f"{SHOP}web:{number}", build_version(number)) == []
+
+
+def list_tags(beside: ThreadedServer) -> list[str]:
+    return [name.removeprefix(SHOP) for name in beside.server.images.all()]
+
+
+def measure_disk(beside: ThreadedServer) -> int:
+    return sum(path.stat().st_size for path in beside.server.images.directory.rglob("data"))
+
+
+def describe_failure(call: Any, *arguments: Any) -> tuple[type, str, str]:
+    with pytest.raises(FairleadError) as raised:
+        call(*arguments)
+    return type(raised.value), raised.value.message, raised.value.next_step
+
+
+def test_member_sees_and_changes_only_the_own_prefix(beside: ThreadedServer, shop: Member, blog: Member) -> None:
+    own = build_version(1)
+    shop.push(f"{SHOP}web:1", own)
+    blog.push(f"{BLOG}secret:1", build_version(2))
+    beside.do(upload_image(beside.server.images, "docker.io/library/nginx:1", build_version(3)))
+    listing = shop.call("ListFleetImages", pb.ListFleetImagesRequest(show_builds=True))
+    assert [image.reference.startswith(SHOP) for image in listing.images] == [True, True]
+    assert (listing.size_bytes, listing.quota_bytes, list(listing.seeds)) == (own.size, QUOTA_BYTES, [])
+
+    def verify(reference: str) -> Any:
+        return shop.call("VerifyFleetImage", pb.VerifyFleetImageRequest(reference=reference))
+
+    foreign = (
+        f"{BLOG}secret:1",
+        f"{BLOG}none:1",
+        "nginx:1",
+        "lab.fairlead.internal/shop-x/a",
+        "x.fairlead.internal/shop/a",
+    )
+    for call in (lambda name: shop.put(name, own.manifest), lambda name: shop.delete(name, True), verify):
+        [(kind, _, _)] = {describe_failure(call, reference) for reference in foreign}
+        assert kind is Denied
+    assert len(beside.server.images.all()) == 3
+    assert "lab-1" not in str(verify(f"{SHOP}web:1"))
+
+
+def test_blobs_of_others_look_missing_and_must_be_uploaded(beside: ThreadedServer, shop: Member, blog: Member) -> None:
+    secret = build_version(1)
+    unknown = describe_failure(shop.put, f"{SHOP}copy:1", secret.manifest)
+    blog.push(f"{BLOG}secret:1", secret)
+    assert shop.find_missing(secret) == list(secret.blobs)
+    with pytest.raises(Invalid):
+        shop.upload(b"guess", secret.image_id)
+    assert describe_failure(shop.put, f"{SHOP}copy:1", secret.manifest) == unknown
+    assert unknown[0] is Missing
+    shop.push(f"{SHOP}copy:1", secret)
+    assert shop.find_missing(secret) == []
+    assert shop.delete(f"{SHOP}copy:1") == secret.size
+    assert (shop.find_missing(secret), blog.find_missing(secret)) == (list(secret.blobs), [])
+
+
+@pytest.mark.parametrize("key", ["rootfs", "RootFS"])
+def test_configuration_cannot_name_a_cached_layer(shop: Member, key: str) -> None:
+    own = build_version(1)
+    foreign_rootfs = json.loads(next(iter(build_version(2).blobs.values())))["rootfs"]
+    config = json.dumps(json.loads(own.blobs[own.image_id]) | {key: foreign_rootfs}).encode()
+    manifest = json.loads(own.manifest)
+    manifest["config"] |= {"digest": compute_digest(config), "size": len(config)}
+    with pytest.raises(Invalid, match="diff IDs"):
+        shop.push(
+            f"{SHOP}web:1", SmallImage(json.dumps(manifest).encode(), {**own.blobs, compute_digest(config): config})
+        )
+
+
+def test_build_tag_cannot_avoid_the_quota(shop: Member) -> None:
+    image = build_version(1)
+    with pytest.raises(Invalid):
+        shop.push(f"{SHOP}web:1-build.{image.image_id[7:19]}", image)
+
+
+def test_push_deletes_the_oldest_tag_that_no_workload_uses(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent
+) -> None:
+    fill_quota(shop)
+    agent.objects["replicasets"] = [
+        build_workload("shop-staging", f"{SHOP}web:1"),
+        build_workload("blog", f"{SHOP}web:2"),
+    ]
+    assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
+
+    agent.objects["cronjobs"] = [build_workload("shop", f"{REGISTRY}/{SHOP}web:3")]
+    agent.objects["jobs"] = [build_workload("shop", f"{SHOP}web@{build_version(4).digest}")]
+    with pytest.raises(Refused) as refusal:
+        shop.push(f"{SHOP}web:5", build_version(5))
+    assert refusal.value.reason == Reason.IMAGE_QUOTA_EXCEEDED
+    assert list_tags(beside) == ["web:1", "web:3", "web:4"]
+
+    with pytest.raises(Refused) as refusal:
+        shop.delete(f"{SHOP}web:1")
+    assert refusal.value.reason == Reason.IMAGE_PINNED
+    shop.delete(f"{SHOP}web:1", force=True)
+    assert shop.push(f"{SHOP}web:5", build_version(5)) == []
+
+
+def test_nothing_is_deleted_if_workloads_cannot_be_read(beside: ThreadedServer, shop: Member, agent: FakeAgent) -> None:
+    fill_quota(shop)
+    agent.listing_error = "lab-1 is overloaded"
+    for failure in (
+        describe_failure(shop.push, f"{SHOP}web:4", build_version(4)),
+        describe_failure(shop.delete, f"{SHOP}web:1"),
+    ):
+        assert (failure[0], "lab-1" in str(failure), "--force" in failure[2]) == (Refused, False, True)
+    assert list_tags(beside) == ["web:1", "web:2", "web:3"]
+    assert shop.push(f"{SHOP}web:same-layers", build_version(1)) == []
+
+
+def test_number_of_images_is_limited(shop: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("fairlead_controller.model.tenant_images.MAX_IMAGES", 2)
+    assert [shop.push(f"{SHOP}web:{tag}", build_version(1)) for tag in "abc"] == [[], [], [f"{SHOP}web:a"]]
+
+
+def test_uploads_replacements_and_deletions_do_not_fill_the_disk(beside: ThreadedServer, shop: Member) -> None:
+    for number in range(6):
+        shop.push(f"{SHOP}web:latest", build_version(number))
+        shop.push(f"{SHOP}job:{number}", build_version(100 + number))
+        shop.delete(f"{SHOP}job:{number}", force=True)
+    assert measure_disk(beside) < 2 * build_version(0).size
+    shop.delete(f"{SHOP}web:latest")
+    for number in range(6):
+        blob = bytes([number]) * 20_000
+        shop.upload(blob)
+        assert measure_disk(beside) <= QUOTA_BYTES
+        if number % 2:
+            with pytest.raises(Invalid):
+                shop.upload(b"x" * len(blob), compute_digest(blob))
+    with pytest.raises(FairleadError):
+        shop.upload(b"x" * (QUOTA_BYTES + 1))
+    assert measure_disk(beside) <= QUOTA_BYTES
+
+
+def test_deletion_keeps_the_blobs_of_another_push(shop: Member, blog: Member) -> None:
+    image = build_version(1)
+    shop.push(f"{SHOP}web:1", image)
+    for content in image.blobs.values():
+        blog.upload(content)
+    shop.delete(f"{SHOP}web:1")
+    assert blog.put(f"{BLOG}web:1", image.manifest) == []
+
+
+def test_push_requires_the_admission_policy(shop: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tenant_images, "Edition", type("Later", (), {"TENANT_MEMBERS": max(Edition) + 1}))
+    with pytest.raises(Refused) as refusal:
+        shop.put(f"{SHOP}web:1", build_version(1).manifest)
+    assert refusal.value.reason == Reason.APPLY_REQUIRED
+
+
+def test_plan_names_the_images_that_a_new_tenant_gets(
+    beside: ThreadedServer, shop: Member, fairlead: Run, spec: Path
+) -> None:
+    shop.push(f"{SHOP}web:1", build_version(1))
+    assert SHOP not in fairlead("plan", "-f", "cluster.yaml", "-o", "json").out
+    spec.write_text(SPEC + TENANTS.replace(SHOP_SPEC, ""))
+    assert fairlead("apply", "-f", "cluster.yaml", "--yes").code == 0
+    assert list_tags(beside) == ["web:1"]
+    spec.write_text(SPEC + TENANTS)
+    assert SHOP in fairlead("plan", "-f", "cluster.yaml", "-o", "json").out
+
+
+def save_image(image: SmallImage, out: Path) -> None:
+    """Write an archive as `docker save` does."""
+    files = {f"blobs/{digest.replace(':', '/')}": content for digest, content in image.blobs.items()}
+    config, *layers = files
+    files["manifest.json"] = json.dumps([{"Config": config, "Layers": layers, "RepoTags": []}]).encode()
+    with tarfile.open(out, "w") as tar:
+        for name, content in files.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            tar.addfile(member, io.BytesIO(content))
+
+
+def test_commands_add_the_prefix_and_report_deleted_tags(
+    beside: ThreadedServer, agent: FakeAgent, fairlead: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    names = ["web:1", "shop/web:2", f"{SHOP}web:3", "web:4"]
+    local = {name: build_version(number) for number, name in enumerate(names)}
+    local["large:1"] = build_small_image(b"x" * QUOTA_BYTES)
+    monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
+    monkeypatch.setattr(EngineImages, "get_image_id", lambda _, name: local[name].image_id)
+    monkeypatch.setattr(EngineImages, "save", lambda _, name, out: save_image(local[name], out))
+    identity = beside.server.authority.issue_user("ci@shop.lab", Role.TENANT_DEVELOPER, clusters=("lab/shop",))
+    admin = contexts.find("test", beside.folder)
+    member = replace(admin, name="shop", certificate=identity.chain.decode(), key=identity.key.decode())
+    contexts.save(member, beside.folder)
+    monkeypatch.setenv("FAIRLEAD_CONTEXT", "shop")
+    pull_prefix = f"{REGISTRY}/"  # The test cluster's pods run on Docker.
+
+    pushes = [fairlead("images", "push", name) for name in names]
+    assert [push.out for push in pushes] == [f"{pull_prefix}{SHOP}web:{number}\n" for number in (1, 2, 3, 4)], pushes
+    assert [f"Deleted {SHOP}web:1" in push.err for push in pushes] == [False, False, False, True]
+    assert "lab-1" not in pushes[-1].err
+    fairlead("images", "push", "large:1").expect_error("quota")
+    fairlead("images", "push", "web:1", "--as", f"{BLOG}web:1").expect_error(SHOP)
+    assert "of 34 KiB" in fairlead("images", "ls").err
+
+    agent.objects["pods"] = [build_workload("shop", f"{SHOP}web:2")]
+    fairlead("images", "rm", "web:2", "--yes").expect_error("--force")
+    assert fairlead("images", "rm", "web:2", f"{pull_prefix}{SHOP}web:3", "--force", "--yes").code == 0
+    assert list_tags(beside) == ["web:4"]
