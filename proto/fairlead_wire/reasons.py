@@ -225,6 +225,8 @@ class Reason(StrEnum):
     """The registry does not have the image, denies access, or is unreachable."""
     IMAGE_PINNED = auto()
     """A cluster needs the image build that the call would delete."""
+    IMAGE_QUOTA_EXCEEDED = auto()
+    """The image does not fit the tenant's image quota."""
     PORT_TAKEN = auto()
     """Another container or process uses the port."""
     DISK_FULL = auto()

@@ -14,8 +14,8 @@ import yaml
 
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.host.engine import get_docker_socket
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.lab import cloudnative_pg
 from fairlead_testing.lab.installed_cluster import install_from_bundle
 from fairlead_testing.lab.workloads import eventually, wait_for_value
@@ -27,6 +27,7 @@ from fairlead_testing.soak.cluster import APPLY, CLUSTER, Soak
 pytestmark = pytest.mark.timeout(1800)
 LAB = Lab("team", 3)
 HOST = "shop.site.test"
+IMAGE = "main.fairlead.internal/shop/web"
 TENANTS = {"shop": {"domains": [HOST], "cpu": 2, "memory": "6Gi", "storage": "40Gi"}, "blog": {}}
 APP = f"""
 {{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: uploads}}, spec: {{accessModes: [ReadWriteOnce],
@@ -35,7 +36,7 @@ APP = f"""
 {{apiVersion: apps/v1, kind: Deployment, metadata: {{name: web}}, spec: {{selector: {{matchLabels: {{app: web}}}},
   template: {{metadata: {{labels: {{app: web}}}}, spec: {{
   volumes: [{{name: uploads, persistentVolumeClaim: {{claimName: uploads}}}}],
-  containers: [{{name: web, image: "shop/web:1", volumeMounts: [{{name: uploads, mountPath: /uploads}}]}}]}}}}}}}}
+  containers: [{{name: web, image: "{IMAGE}:1", volumeMounts: [{{name: uploads, mountPath: /uploads}}]}}]}}}}}}}}
 ---
 {{apiVersion: v1, kind: Service, metadata: {{name: web}}, spec: {{selector: {{app: web}}, ports: [{{port: 80}}]}}}}
 ---
@@ -151,7 +152,8 @@ def test_ci_deploys_a_second_version_that_a_member_rolls_back(alice, fetch_site)
     ci = Member(alice.user, "ci", f"FAIRLEAD_CREDENTIAL={secret}")
     build_site(2)
     ci.run("fairlead images push shop/web:2 && fairlead kubeconfig --merge")
-    ci.run("kubectl set image deployment/web web=shop/web:2 && kubectl rollout status deployment/web --timeout=3m")
+    ci.run(f"kubectl set image deployment/web web={IMAGE}:2")
+    ci.run("kubectl rollout status deployment/web --timeout=3m")
     wait_for_value(fetch_site, "version 2")
     alice.run("kubectl rollout undo deployment/web && kubectl rollout status deployment/web --timeout=3m")
     wait_for_value(fetch_site, "version 1")

@@ -193,7 +193,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "FindMissingBlobs": AccessRule(ADMINS | DEVELOPERS),
         "UploadBlob": AccessRule(ADMINS | DEVELOPERS),
         "PutFleetImage": AccessRule(ADMINS | DEVELOPERS, event="image-added"),
-        "VerifyFleetImage": AccessRule(ADMINS),
+        "VerifyFleetImage": AccessRule(ADMINS | DEVELOPERS),
         "DeleteFleetImage": AccessRule(ADMINS | DEVELOPERS, event="image-removed"),
         "PruneFleetImages": AccessRule(ADMINS, event="image-removed"),
         "ListRunningImages": AccessRule(VIEWERS, NAMED),

@@ -25,6 +25,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterState, Image
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import find_last_successful_apply
+from fairlead_controller.model.tenant_images import list_inherited_image_notes
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.desired.addons.traefik_config import add_gate_pin
@@ -158,6 +159,9 @@ async def compute_plan(
         if awaits_approval(state.cluster) and (rolling := state.cluster.rolling):
             note = f"The {rolling.kind} still awaits approval. This plan is applied without it."
             source = replace(source, notes=(*source.notes, note))
+    new_tenants = source.spec.spec.tenants.keys() - (newest.spec.spec.tenants if newest else ())
+    image_notes = list_inherited_image_notes(deps.images.expected.tags, source.spec.name, new_tenants)
+    source = replace(source, notes=(*source.notes, *image_notes))
     if get_volume_schedule(candidate):
         source = replace(source, notes=(*source.notes, *await _list_volume_backup_notes(deps, state)))
     others = await deps.store.read(lambda repositories: repositories.clusters.all())

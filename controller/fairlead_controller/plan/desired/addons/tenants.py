@@ -84,6 +84,7 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
         *tenant_access.build_roles(spec, edition),
         *tenant_rules.build(edition, restricts_tls_secrets=tenant_rules.has_tls_secret_rule(cluster.cluster)),
         *tenant_limits.build_policies(edition),
+        *tenant_rules.build_private_image_policy(cluster.cluster),
     ]
     if edition >= Edition.TENANT_INGRESS_KEYS:
         retained += tenant_ingress_keys.build(owners)
