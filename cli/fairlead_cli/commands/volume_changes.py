@@ -160,7 +160,8 @@ def _follow_change(run: OperationRun, cluster: str, change: VolumeChange) -> Non
         if item.lost_file_count and not item.error:
             print_err("\n".join(describe_lost_files(item)))
         if item.phase == "await-confirmation":
-            run.write(f"The replaced contents are in {item.previous_path} on {item.previous_node}.")
+            location = f"in {item.previous_path} on {item.previous_node}" if item.previous_path else "kept"
+            run.write(f"The replaced contents are {location}.")
             run.write(f"  To delete them:    {_format_command(run, cluster, f'confirm {item.claim}')}")
             run.write(f"  To return to them: {_format_command(run, cluster, f'undo {item.claim}')}")
 

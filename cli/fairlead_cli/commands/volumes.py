@@ -32,7 +32,7 @@ from fairlead_cli.render.volumes import format_backups, format_volumes
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid
 
-_CLAIM_HELP = "PersistentVolumeClaim (PVC), as NAMESPACE/NAME."
+_CLAIM_HELP = "PersistentVolumeClaim (PVC), as NAMESPACE/NAME. A tenant's member can omit the namespace."
 Claim = Annotated[str, typer.Argument(metavar="CLAIM", help=_CLAIM_HELP)]
 OptionalClaim = Annotated[str | None, typer.Argument(metavar="CLAIM", help=_CLAIM_HELP)]
 ClusterOption = Annotated[

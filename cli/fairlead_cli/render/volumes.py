@@ -17,11 +17,11 @@ from fairlead_wire.display.formatting import format_duration, format_size, forma
 
 SHORT_ID_LENGTH = 8
 _HEADLINES = {
-    "backup": "Back up volume {claim} on {node}.",
-    "restore": "Restore volume {claim} on {node}.",
-    "move": "Move volume {claim} to {node}.",
-    "undo": "Return volume {claim} to its previous contents on {node}.",
-    "rebind": "Bind volume {claim} to its existing directory on {node}.",
+    "backup": "Back up volume {claim}",
+    "restore": "Restore volume {claim}",
+    "move": "Move volume {claim}",
+    "undo": "Return volume {claim} to its previous contents",
+    "rebind": "Bind volume {claim} to its existing directory",
 }
 
 
@@ -148,18 +148,19 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
         elif item.phase == "discard" and item.action == "recovery":
             yield f"Permanently delete a copy of volume {item.claim}, which may have data that no backup has:"
             yield f"  {item.previous_path} on {item.previous_node}"
+        elif item.phase == "discard" and not item.previous_path:
+            yield f"Permanently delete the contents of volume {item.claim} from before the {item.action}."
         elif item.phase == "discard":
             yield f"Permanently delete the contents of volume {item.claim} from before the {item.action}:"
             yield f"  {item.previous_path} on {item.previous_node}"
         else:
-            yield _HEADLINES.get(item.action, "Change volume {claim} on {node}.").format(
-                claim=item.claim, node=item.node
-            )
-            location = f"kept on {item.previous_node} until `fairlead volume confirm` deletes them"
+            yield _format_headline(item)
+            kept = f"kept on {item.previous_node}" if item.previous_node else "kept"
+            location = f"{kept} until `fairlead volume confirm` deletes them"
             fields = (
                 ("  Backup", describe_backup(item, now)),
                 ("  Pods that restart", ", ".join(item.restarted_pods) or "none"),
-                ("  Replaced contents", location if item.previous_node else "none"),
+                ("  Replaced contents", location if item.previous_node or item.keeps_previous else "none"),
             )
             if item.action != "backup":
                 yield format_fields(fields)
@@ -172,6 +173,14 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
         yield "No volume needs this operation."
     yield from (f"Warning: {warning}" for warning in change.warnings)
     yield from (f"Note: {note}" for note in change.notes)
+
+
+def _format_headline(operation: VolumeOperation) -> str:
+    """Format the first line of an operation's preview. A tenant's member receives no node."""
+    headline = _HEADLINES.get(operation.action, "Change volume {claim}").format(claim=operation.claim)
+    if not operation.node:
+        return f"{headline}."
+    return f"{headline} {'to' if operation.action == 'move' else 'on'} {operation.node}."
 
 
 def describe_backup(operation: VolumeOperation, now: float) -> str:

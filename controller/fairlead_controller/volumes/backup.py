@@ -26,14 +26,16 @@ from fairlead_wire.reasons import Reason
 _log = structlog.get_logger(__name__)
 
 
-async def back_up_group(sources: Sequence[BackupSource], max_freeze_seconds: int) -> list[VolumeBackup | Refused]:
+async def back_up_group(
+    sources: Sequence[BackupSource], max_freeze_seconds: int, is_from_member: bool = False
+) -> list[VolumeBackup | Refused]:
     """Create and record a backup of each volume. An error is returned only for a claim that was tried alone."""
     access = sources[0].repository.access
     started_at = access.deps.clock.now()
     # Without an annotation, the container of a pod's command depends on the volume.
     writers = {(pod.uid, pod.container_id): pod for source in sources for pod in source.writers}
     exempt = await run_commands(access, sources[0].volume, writers.values())
-    group = _GroupBackup(access, sources, exempt, max_freeze_seconds, started_at)
+    group = _GroupBackup(access, sources, exempt, max_freeze_seconds, started_at, is_from_member)
     try:
         return list(await group.back_up(sources))
     except Refused as error:
@@ -57,6 +59,7 @@ class _GroupBackup:
     exempt: Collection[str]
     max_freeze_seconds: int
     started_at: float
+    is_from_member: bool
 
     async def back_up(self, sources: Sequence[BackupSource]) -> list[VolumeBackup]:
         """Back up some or all members together. No backup is recorded before all are uploaded."""
@@ -73,6 +76,7 @@ class _GroupBackup:
                 frozen_seconds=frozen_seconds,
                 generation=source.generation,
                 group=group,
+                is_from_member=self.is_from_member,
                 partners=tuple(other.volume.claim for other in self.members if other is not source),
             )
             backups.append(await source.repository.record_backup(source.volume, backup))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, TypeVar
 
@@ -13,6 +13,7 @@ from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import Member, require_cluster, run_with_failover
 from fairlead_controller.fleet_state.disk_reserve import list_eviction_thresholds
 from fairlead_controller.model.backups.volumes import (
+    Namespace,
     Volume,
     VolumeInventory,
 )
@@ -25,7 +26,13 @@ from fairlead_controller.plan.placement.nodes import list_placed_ids
 from fairlead_controller.reconcile.restored_objects import list_on_node
 from fairlead_controller.volumes import drill
 from fairlead_controller.volumes.coverage import parse_unsupported
-from fairlead_controller.volumes.objects import VolumeUser, parse_released_directories, parse_users, parse_volumes
+from fairlead_controller.volumes.objects import (
+    VolumeUser,
+    parse_namespace,
+    parse_released_directories,
+    parse_users,
+    parse_volumes,
+)
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.protocol.facts import Capability
@@ -146,16 +153,26 @@ class ClusterAccess:
     async def list_claims(self) -> VolumeInventory:
         """Return the supported and unsupported volumes of all bound claims, sorted by claim."""
         listed_at = 0.0 if is_restoring(self.state.cluster) else self.deps.clock.now()
+        # Namespaces come first, so that a deleted namespace's claim never gets the UID of its replacement.
+        namespaces = await self.list_namespaces()
+        uids = {item.name: item.uid for item in namespaces}
         volumes = await self.list_objects("persistentvolumes")
         claims = await self.list_objects("persistentvolumeclaims")
         supported = sorted(parse_volumes(volumes, claims), key=lambda volume: volume.claim)
         unsupported = sorted(parse_unsupported(volumes, claims, supported), key=lambda volume: volume.claim)
         return VolumeInventory(
-            tuple(supported),
+            tuple(replace(item, namespace_uid=uids.get(item.namespace, "")) for item in supported),
             unsupported=tuple(unsupported),
             listed_at=listed_at,
             released_directories=parse_released_directories(volumes),
+            namespaces=namespaces,
         )
+
+    async def list_namespaces(self) -> tuple[Namespace, ...]:
+        """Return the namespaces of a cluster with tenants. Other clusters do not need them."""
+        if not self.state.cluster.spec.spec.tenants:
+            return ()
+        return tuple(map(parse_namespace, await self.list_objects("namespaces")))
 
     async def list_users(self, volume: Volume) -> list[VolumeUser]:
         """Return the pods on the cluster's nodes that use a volume."""

@@ -11,6 +11,7 @@ from fairlead_controller.model.backups.volumes import Volume
 from fairlead_controller.volumes.cluster_access import STEP_TIMEOUT_SECONDS, ClusterAccess
 from fairlead_controller.volumes.concurrency import run_all
 from fairlead_controller.volumes.objects import COMMAND_ANNOTATION, VolumeUser, parse_command
+from fairlead_controller.volumes.tenant_errors import ClaimRefused
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 
@@ -64,7 +65,7 @@ async def run_commands(access: ClusterAccess, volume: Volume, writers: Iterable[
             container_id=user.container_id, command=parse_command(user.command), timeout_seconds=seconds
         )
         if code := (await access.run_step(user.node, volume, seconds + 60, run_hook=hook)).code:
-            raise Refused(
+            raise ClaimRefused(
                 f"The pre-backup command of pod {user.name} exited with code {code}.",
                 "Run the command with `kubectl exec` to see its output.",
             )

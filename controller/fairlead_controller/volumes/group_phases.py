@@ -29,6 +29,7 @@ from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.concurrency import run_all
 from fairlead_controller.volumes.damage import list_repository_paths
 from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.tenant_errors import rewrite_error
 from fairlead_wire.errors import FairleadError, Missing
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 
@@ -83,18 +84,19 @@ class GroupRunner:
                 await BackupSource.open(repository, runner.operation.target, runner.operation.node)
                 for runner, repository in zip(runners, repositories, strict=True)
             ]
-            outcomes = await back_up_group(sources, settings.max_freeze_seconds)
+            outcomes = await back_up_group(sources, settings.max_freeze_seconds, bool(runners[0].operation.tenant))
         for runner, source, outcome in zip(runners, sources, outcomes, strict=True):
             operation = replace(runner.operation, node=source.node)
             if isinstance(outcome, FairleadError):
-                self.results[operation.id] = fail_operation(operation, str(outcome))
+                self.results[operation.id] = fail_operation(operation, str(outcome), str(rewrite_error(outcome)))
             else:
                 self.results[operation.id] = complete_phase(replace(operation, backup=outcome))
 
     async def _expire_backups(self) -> None:
-        if (schedule := get_volume_schedule(self.access.state.cluster)) is None:
-            return
+        schedule = get_volume_schedule(self.access.state.cluster)
         first = self.runners[0].operation
+        if schedule is None and not first.tenant:
+            return
         backups = {}
         async with self.runners[0].open_repository() as repository:
             # A partner whose backup has just failed still needs the counterparts of its older backups.

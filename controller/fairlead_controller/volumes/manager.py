@@ -68,6 +68,9 @@ from fairlead_controller.volumes.queue import VolumeQueue
 from fairlead_controller.volumes.repository import ResticRepository
 from fairlead_controller.volumes.requests import VolumePlanner
 from fairlead_controller.volumes.rest_server import Grant
+from fairlead_controller.volumes.tenant_errors import rewrite_error
+from fairlead_controller.volumes.tenant_limits import check_request_allowed
+from fairlead_controller.volumes.tenant_scope import TenantVolumes
 from fairlead_controller.volumes.usage import VolumeUsageMonitor
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.reasons import Reason
@@ -76,6 +79,7 @@ from fairlead_wire.util.supervisor import Work
 
 ROUND_SECONDS, RETRY_SECONDS = 30.0, 3.0
 TOPIC = "volumes"
+CANCELED = "The operation was canceled."
 _REQUESTS = {VolumeAction.BACKUP: Request.BACK_UP_VOLUME, VolumeAction.MOVE: Request.MOVE_VOLUME}
 _log = structlog.get_logger(__name__)
 
@@ -163,6 +167,10 @@ class VolumeManager:
             raise errors[0]
         return VolumePlanner(access, await self.get_inventory(cluster), await self._read_lineage(), listed_at)
 
+    async def open_tenant(self, cluster: str, name: str) -> TenantVolumes:
+        """Return the filter for a tenant's volumes. Raises `FairleadError` if its namespaces cannot be listed."""
+        return await TenantVolumes.open(await ClusterAccess.open(self._deps, cluster), name)
+
     async def require_catalog(self) -> VolumeCatalog:
         """Return the catalog of the fleet's S3 storage. Raises `Refused` if none is configured."""
         bucket = await self._get_bucket() if self._get_bucket else None
@@ -189,8 +197,17 @@ class VolumeManager:
         """Return the lock that keeps operations from starting while a survey renames directories."""
         return self._locks.setdefault(f"directories/{cluster}", asyncio.Lock())
 
-    async def submit(self, group: Sequence[VolumeOperation], state: ClusterState, validate_only: bool = False) -> None:
-        """Store and start a planned group of operations. Any other kind cancels the running backups of its claims."""
+    async def submit(
+        self,
+        group: Sequence[VolumeOperation],
+        state: ClusterState,
+        validate_only: bool = False,
+        tenant: TenantVolumes | None = None,
+    ) -> None:
+        """Store and start a planned group of operations. Any other kind cancels the running backups of its claims.
+
+        With `tenant`, the limits of that tenant's members apply.
+        """
         first = group[0]
         request = _REQUESTS.get(first.action, Request.RESTORE_VOLUME)
         check_nodes_adopted(request, state)
@@ -200,6 +217,8 @@ class VolumeManager:
             check_effects(stored, cluster, Effect(request))
             drill.check_action_allowed(stored, first.action)
             existing = stored.volume_operations.all(first.cluster)
+            if tenant:
+                check_request_allowed(group, tenant.select_operations(existing), self._deps.clock.now())
             backups: dict[str, VolumeOperation] = {}
             for operation in group:
                 others = [item for item in existing if item.claim == operation.claim]
@@ -208,7 +227,11 @@ class VolumeManager:
                     _check_plan_current(stored, cluster, operation, others, self._deps.clock.now())
                     for backup in (item for item in others if item.action is VolumeAction.BACKUP):
                         backups |= {item.id: item for item in list_group(existing, backup) if item.is_running}
-            return [] if validate_only else [*_fail_all(backups.values(), f"Canceled for {first.subject}."), *group]
+            return (
+                []
+                if validate_only
+                else [*_fail_all(backups.values(), f"Canceled for {first.subject}.", CANCELED), *group]
+            )
 
         async with self._lock_directories(first.cluster):
             await self._commit(accept)
@@ -236,7 +259,7 @@ class VolumeManager:
             return unconfirmed
         return await self._commit(lambda stored: [item for item in accept(stored) if item in unconfirmed])
 
-    async def cancel(self, operation_id: str, principal: str) -> list[VolumeOperation]:
+    async def cancel(self, operation_id: str, principal: str, is_member: bool = False) -> list[VolumeOperation]:
         """Roll back a running operation and its group. Raises `Refused` after its point of no return."""
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
@@ -247,7 +270,8 @@ class VolumeManager:
                     "Run `fairlead volume ls` to see its state.",
                     reason=Reason.OPERATION_IN_PROGRESS,
                 )
-            return _fail_all(_read_running_group(stored, operation), f"Canceled by {principal}.")
+            canceled = _fail_all(_read_running_group(stored, operation), f"Canceled by {principal}.", CANCELED)
+            return [replace(item, pauses_tenant=bool(item.tenant) and not is_member) for item in canceled]
 
         return await self._commit(accept)
 
@@ -359,7 +383,7 @@ class VolumeManager:
             transferred_bytes = sum(self.attempts[item.id].transferred_bytes for item in group)
             if retry.policy.should_retry(error, transferred_bytes, loop.time()):
                 return None
-            return _fail_all(group, reason)
+            return _fail_all(group, reason, str(rewrite_error(error)))
 
     def _build_runner(
         self, access: ClusterAccess, group: Sequence[VolumeOperation], operation: VolumeOperation, is_overdue: bool
@@ -448,8 +472,11 @@ class VolumeManager:
         for group in await planner.plan_backups(list(due)):
             if any(item.claim in busy for item in group):
                 continue
-            needs_window = all(due[item.claim].needs_window for item in group if item.claim in due)
-            await self.submit([replace(item, needs_window=needs_window) for item in group], planner.access.state)
+            causes = [due[item.claim] for item in group if item.claim in due]
+            needs_window = all(cause.needs_window for cause in causes)
+            tenant = causes[0].tenant if all(cause.tenant for cause in causes) else ""
+            scheduled = [replace(item, needs_window=needs_window, tenant=tenant) for item in group]
+            await self.submit(scheduled, planner.access.state)
 
     async def measure(self, cluster: Cluster) -> None:
         """Update the sizes of a cluster's local volumes, and the listing that names their claims."""
@@ -527,8 +554,8 @@ def _list_busy_claims(operations: Iterable[VolumeOperation]) -> set[str]:
     return {item.claim for item in operations if item.is_running and item.phase is not VolumePhase.DISCARD}
 
 
-def _fail_all(operations: Iterable[VolumeOperation], error: str) -> list[VolumeOperation]:
-    return [transitions.fail_operation(item, error) for item in operations]
+def _fail_all(operations: Iterable[VolumeOperation], error: str, tenant_error: str = "") -> list[VolumeOperation]:
+    return [transitions.fail_operation(item, error, tenant_error) for item in operations]
 
 
 def _find_reason_to_stop(operation: VolumeOperation, cluster: Cluster, now: float) -> str:

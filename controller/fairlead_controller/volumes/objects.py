@@ -9,9 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from posixpath import basename, normpath
 
-from fairlead_controller.model.backups.volumes import (
-    Volume,
-)
+from fairlead_controller.model.backups.volumes import Namespace, Volume
 from fairlead_controller.model.cluster_spec import SharedStorage
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.plan.operations.restore.volumes import (
@@ -77,6 +75,13 @@ def parse_volumes(volumes: Iterable[Object], claims: Iterable[Object]) -> Iterat
                     item for item in get_annotations(claim).items() if not item[0].startswith(_BINDING_PREFIXES)
                 ),
             )
+
+
+def parse_namespace(namespace: Object) -> Namespace:
+    """Return the identity of a Namespace object."""
+    metadata = namespace["metadata"]
+    created_at = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
+    return Namespace(metadata["name"], metadata["uid"], created_at)
 
 
 def parse_released_directories(volumes: Iterable[Object]) -> frozenset[str]:

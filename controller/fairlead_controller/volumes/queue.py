@@ -1,6 +1,6 @@
 """Limits how many volume operations transfer data at the same time.
 
-A phase waits in one or two lanes, which admit phases in the order of arrival. All phases enter their lanes in the same
+A phase waits in a few lanes, which admit phases in the order of arrival. All phases enter their lanes in the same
 order, and before they lock a repository, so they cannot deadlock. No phase waits here while pods are stopped. The lanes
 exist only in memory: after a restart, the resumed phases enter them again.
 
@@ -16,7 +16,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
-from fairlead_controller.model.backups.volumes import VolumeOperation, VolumePhase
+from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase
 
 MAX_BACKUPS = 2
 """The number of concurrent backups in a cluster, and of verifications. All their data passes through the controller."""
@@ -34,6 +34,14 @@ class _Limit:
 
 
 def _list_limits(operation: VolumeOperation) -> list[_Limit]:
+    limits = _list_shared_limits(operation)
+    if operation.tenant and operation.action is VolumeAction.BACKUP:
+        # However many backups a tenant's members request, only one at a time uses or waits for the shared slots.
+        return [_Limit(f"backups of tenant {operation.tenant}", 1, allows_overtaking=False), *limits]
+    return limits
+
+
+def _list_shared_limits(operation: VolumeOperation) -> list[_Limit]:
     match operation.phase:
         case VolumePhase.BACK_UP:
             # A namespace gets one slot, because its pre-backup commands can be slow.

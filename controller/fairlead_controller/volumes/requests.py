@@ -32,7 +32,9 @@ from fairlead_controller.volumes.damage import choose_repository
 from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume, parse_pod_claims
 from fairlead_controller.volumes.phases import check_pods_return
 from fairlead_controller.volumes.placement import VolumePlacer
+from fairlead_controller.volumes.tenant_errors import ClaimRefused
 from fairlead_wire.errors import Missing, Refused
+from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.reasons import Reason
 
 Group = list[VolumeOperation]
@@ -51,6 +53,8 @@ class VolumePlanner:
     """The claims in the inventory whose PersistentVolume no longer exists."""
     searches_fleet: bool = False
     """Whether the disks of nodes outside the cluster are listed too."""
+    tenant: str = ""
+    """The tenant whose member sent the request."""
     _disks: disks.DiskListing | None = field(default=None, init=False)
     _groups: dict[tuple[str, bool], dict[str, tuple[Volume, ...]]] = field(default_factory=dict, init=False)
 
@@ -244,15 +248,22 @@ class VolumePlanner:
             original = convert_to_local(original, min(self.access.members))
         uid = uuid.UUID(bytes=self.access.deps.clock.random_bytes(16), version=4)
         volume, path = derive_volume(original, claim, str(uid), self.access.state.cluster), get_claim_path(claim)
+        volume = replace(volume, namespace_uid=self.inventory.find_namespace_uid(volume.namespace))
         manifest = build_claim(volume)
         if not (live := await self.access.request("GET", path)):
-            await self.access.request("POST", f"{path.rpartition('/')[0]}?dryRun=All", manifest)
-        elif (
+            try:
+                await self.access.request("POST", f"{path.rpartition('/')[0]}?dryRun=All", manifest)
+            except Refused as error:  # by admission control, such as the namespace's ResourceQuota
+                raise ClaimRefused(error.message, error.next_step, error.reason) from None
+            return volume
+        if (
             live["spec"].get("volumeName")
             or live["spec"].get("storageClassName") != manifest["spec"]["storageClassName"]
         ):
-            raise Refused(f"Claim {claim} exists, and uses other storage.", "Delete it, or restore into another claim.")
-        return volume
+            raise ClaimRefused(
+                f"Claim {claim} exists, and uses other storage.", "Delete it, or restore into another claim."
+            )
+        return replace(volume, capacity=get_field(live, "spec", "resources", "requests", "storage") or volume.capacity)
 
     def _require_volume(self, claim: str) -> Volume:
         if (volume := self.inventory.find_volume(claim)) is None:
@@ -277,6 +288,7 @@ class VolumePlanner:
             repository=repository,
             created_at=self.listed_at or clock.now(),
             lineage=self.lineage,
+            tenant=self.tenant,
         )
 
 

@@ -36,7 +36,7 @@ async def list_warnings(planner: VolumePlanner, group: Sequence[VolumeOperation]
     if is_relocated and (
         warning := await planner.placer.explain_unsuitable([item.target for item in group], first.node)
     ):
-        yield warning
+        yield "The volume's pods may stay Pending, because no node suits them." if planner.tenant else warning
 
 
 def _describe_backups(planner: VolumePlanner, group: Sequence[VolumeOperation]) -> Iterator[str]:

@@ -38,8 +38,8 @@ BACKUP = VolumeBackup("a" * 64, time.time() - 7200, BackupMethod.FREEZE, 5 << 20
 class World:
     """The volumes of `lab`. `errors` has the error of a phase, and `outages` those of the next listings."""
 
-    def __init__(self, beside: ThreadedServer, patch: pytest.MonkeyPatch, directory: Path) -> None:
-        self.lab = beside.do(beside.keep(run_restorable_cluster(beside.server, 3)))
+    def __init__(self, beside: ThreadedServer, patch: pytest.MonkeyPatch, directory: Path, spec: str = "") -> None:
+        self.lab = beside.do(beside.keep(run_restorable_cluster(beside.server, 3, spec)))
         self.volumes, self.backups, self.nodes_with_data = [CACHE, DATA], [BACKUP], {"lab-2"}
         self.errors, self.outages = dict[str, FairleadError](), list[FairleadError]()
         storages = FleetSnapshotStorages(beside.server.store, directory, "fleet", BackupKey("", b"key", b""))

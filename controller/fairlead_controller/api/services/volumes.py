@@ -1,6 +1,9 @@
 """The gRPC service that lists, backs up, restores and moves volumes.
 
 Unsupported claims have their own list, because scripts pass the entries of `volumes` to `fairlead volume backup`.
+
+A tenant's member works on an inventory that has only the tenant's part, so other claims appear not to exist. Each method
+that members can call runs in `_open_tenant`, which also rewrites its errors.
 """
 
 from __future__ import annotations
@@ -9,9 +12,11 @@ import asyncio
 import hashlib
 import re
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Any, Protocol
+
+import structlog
 
 from fairlead.api.v1 import volumes_pb2, volumes_pb2_grpc
 from fairlead_controller.api.access import get_caller
@@ -23,26 +28,32 @@ from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name
 from fairlead_controller.api.views.volume_messages import (
     VolumeMessages,
     build_unsupported_message,
+    describe_unsupported_to_member,
     format_repository_url,
+    hide_fleet,
 )
 from fairlead_controller.api.views.volume_usage import add_usage
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeInventory, VolumeOperation
 from fairlead_controller.plan.operations.volume_groups import find_partner_operation, list_group
 from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
 from fairlead_controller.volumes.catalog import derive_password
-from fairlead_controller.volumes.confirmation import find_confirmed_with_partner
+from fairlead_controller.volumes.confirmation import find_confirmed_with_partner, list_confirmed_together
 from fairlead_controller.volumes.coverage import describe_unsupported, find_schedule_gap
 from fairlead_controller.volumes.manager import TOPIC
 from fairlead_controller.volumes.missing import describe_unused_backups, plan_missing
 from fairlead_controller.volumes.requests import Group, VolumePlanner
 from fairlead_controller.volumes.risks import list_warnings
-from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
+from fairlead_controller.volumes.tenant_errors import ClaimRefused, rewrite_error
+from fairlead_controller.volumes.tenant_limits import check_backup_fits, check_backup_quota
+from fairlead_controller.volumes.tenant_scope import TenantVolumes
+from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
 
 PROGRESS_SECONDS = 1.0
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _CLAIM = re.compile(rf"(?=[^/]{{1,63}}/.{{1,253}}\Z){_LABEL}/{_LABEL}(\.{_LABEL})*")
 _LIST_HINT = "Run `fairlead volume ls` to list volumes."
+_log = structlog.get_logger(__name__)
 
 
 class _ChangeRequest(Protocol):
@@ -62,10 +73,12 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         """List the claims that have a volume, backups or operations."""
         cluster = _parse_cluster(request.cluster)
         selected = _parse_claim(request.claim) if request.claim else ""
-        if request.cached or request.page_token:
-            inventory = await self._manager.get_inventory(cluster)
-        else:
-            inventory = await self._manager.refresh(cluster)
+        async with self._open_tenant(cluster) as tenant:
+            is_cached = request.cached and tenant is None
+            if not (is_cached or request.page_token):
+                await self._manager.refresh(cluster)
+            inventory = await self._get_inventory(cluster, tenant)
+            messages = await self._open_messages()
         claims = _list_known_claims(inventory)
         warnings = [error for error in (inventory.cluster_error, inventory.bucket_error) if error]
         unsupported = list(inventory.unsupported)
@@ -77,8 +90,7 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             claims = {selected}
 
         page, token = paginate(sorted(claims), str, "volumes", request.page_size, request.page_token)
-        messages = await self._open_messages()
-        is_current = not (request.cached or inventory.cluster_error)
+        is_current = not (is_cached or inventory.cluster_error)
         stored_cluster = await self._deps.store.read(lambda stored: stored.clusters.get(cluster))
         gap = find_schedule_gap(stored_cluster, messages.bucket)
         response = volumes_pb2.ListVolumesResponse(
@@ -89,6 +101,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             has_s3_storage=messages.bucket is not None,
         )
         add_usage(response, inventory, selected, is_first_page=not request.page_token)
+        if tenant:
+            hide_fleet(response)
         return response
 
     async def BackUpVolumes(
@@ -98,19 +112,19 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         cluster, claims = _parse_cluster(request.cluster), sorted({_parse_claim(claim) for claim in request.claims})
         if bool(claims) == request.all_volumes:
             raise Invalid("Specify either the claims to back up or --all.", _LIST_HINT)
-        planner, skipped = await self._manager.open_planner(cluster), dict[str, FairleadError]()
+        async with self._open_tenant(cluster) as tenant:
+            planner = await self._open_planner(cluster, tenant)
+            skipped = await _find_skipped(planner) if request.all_volumes else {}
+            if request.all_volumes:
+                claims = [volume.claim for volume in planner.inventory.volumes if volume.claim not in skipped]
+            groups = await planner.plan_backups(claims)
+            if tenant and groups:
+                quota = planner.access.state.cluster.spec.spec.tenants[tenant.name]
+                check_backup_quota(planner.inventory, quota.storage)
+            change = await self._start(request, planner, groups, skipped, tenant)
         if request.all_volumes:
-            busy = {item.claim for item in planner.inventory.operations if item.changes_volume}
-            for volume in planner.inventory.volumes:
-                if volume.is_excluded:
-                    skipped[volume.claim] = Refused("Name the claim to back it up anyway.")
-                elif not busy.isdisjoint(member.claim for member in await planner.list_group(volume)):
-                    skipped[volume.claim] = Refused("The volume is being restored or moved.", "Back it up afterward.")
-                else:
-                    claims.append(volume.claim)
-        change = await self._start(request, planner, await planner.plan_backups(claims), skipped)
-        if request.all_volumes:
-            change.notes.extend(describe_unsupported(planner.inventory.unsupported))
+            describe = describe_unsupported_to_member if tenant else describe_unsupported
+            change.notes.extend(describe(planner.inventory.unsupported))
         if claims and not request.validate_only:
             subject = f"{len(claims)} volumes" if claims[1:] else f"volume {claims[0]}"
             await self._record_event("volume-backup-accepted", f"Started a backup of {subject}.", cluster)
@@ -121,13 +135,27 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
     ) -> volumes_pb2.RestoreVolumeResponse:
         """Start restoring a backup into its own claim or another one."""
         claim, into = _parse_claim(request.claim), _parse_claim(request.target_claim or request.claim)
-        planner = await self._manager.open_planner(_parse_cluster(request.cluster))
-        done = find_partner_operation(planner.inventory.operations, claim, VolumeAction.RESTORE, self._deps.clock.now())
-        if done and into == claim and _is_same_restore(done, request):
-            return volumes_pb2.RestoreVolumeResponse(change=await self._report_done(request, done))
-        group = await planner.plan_restore(claim, request.backup_id, into, request.target_node, request.only_this_claim)
-        group = [replace(item, skips_damaged=request.skip_damaged) for item in group]
-        return volumes_pb2.RestoreVolumeResponse(change=await self._start(request, planner, [group], {}))
+        cluster = _parse_cluster(request.cluster)
+        if request.target_node and get_caller().tenant:
+            raise Denied(
+                "Permission denied: a tenant's member cannot choose a node.", "Omit --node.", reason=Reason.ROLE_TOO_LOW
+            )
+        async with self._open_tenant(cluster) as tenant:
+            if tenant and into != claim:
+                tenant.check_target(into)
+            planner = await self._open_planner(cluster, tenant)
+            inventory = planner.inventory
+            done = find_partner_operation(inventory.operations, claim, VolumeAction.RESTORE, self._deps.clock.now())
+            if done and into == claim and _is_same_restore(done, request):
+                return volumes_pb2.RestoreVolumeResponse(change=await self._report_done(request, done))
+            group = await planner.plan_restore(
+                claim, request.backup_id, into, request.target_node, request.only_this_claim
+            )
+            group = [replace(item, skips_damaged=request.skip_damaged) for item in group]
+            if tenant:
+                for operation in group:
+                    check_backup_fits(operation, inventory)
+            return volumes_pb2.RestoreVolumeResponse(change=await self._start(request, planner, [group], {}, tenant))
 
     async def RestoreMissingVolumes(
         self, request: volumes_pb2.RestoreMissingVolumesRequest, context: Any
@@ -160,22 +188,41 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
     ) -> volumes_pb2.ConfirmVolumeResponse:
         """Start deleting the previous contents of a volume."""
         cluster, claim = _parse_cluster(request.cluster), _parse_claim(request.claim)
-        if done := find_confirmed_with_partner((await self._manager.get_inventory(cluster)).operations, claim):
-            return volumes_pb2.ConfirmVolumeResponse(change=await self._report_done(request, done))
-        operations = await self._manager.confirm(cluster, claim, get_caller().name, validate_only=True)
+        async with self._open_tenant(cluster) as tenant:
+            return volumes_pb2.ConfirmVolumeResponse(change=await self._confirm(request, cluster, claim, tenant))
+
+    async def _confirm(
+        self, request: _ChangeRequest, cluster: str, claim: str, tenant: TenantVolumes | None
+    ) -> volumes_pb2.VolumeChange:
+        existing = (await self._get_inventory(cluster, tenant)).operations
+        if done := find_confirmed_with_partner(existing, claim):
+            return await self._report_done(request, done)
+        allowed = None
+        if tenant:
+            unconfirmed = list_confirmed_together(existing, claim)
+            allowed = [item.id for item in unconfirmed if item.tenant == tenant.name]
+            if not allowed:
+                tenant.check_control(unconfirmed[0])
+        operations = await self._manager.confirm(cluster, claim, get_caller().name, validate_only=True, ids=allowed)
         ids = [item.id for item in operations]
         change = _begin_change(request, ids)
         if not request.validate_only:
             operations = await self._manager.confirm(cluster, claim, get_caller().name, ids=ids)
         change.operations.extend(map((await self._open_messages()).build_operation, operations))
-        return volumes_pb2.ConfirmVolumeResponse(change=change)
+        return change
 
     async def UndoVolume(self, request: volumes_pb2.UndoVolumeRequest, context: Any) -> volumes_pb2.UndoVolumeResponse:
         """Cancel a running operation, or start swapping the previous contents back."""
         cluster, claim = _parse_cluster(request.cluster), _parse_claim(request.claim)
-        operations = (await self._manager.get_inventory(cluster)).operations
+        async with self._open_tenant(cluster) as tenant:
+            return volumes_pb2.UndoVolumeResponse(change=await self._undo(request, cluster, claim, tenant))
+
+    async def _undo(
+        self, request: _ChangeRequest, cluster: str, claim: str, tenant: TenantVolumes | None
+    ) -> volumes_pb2.VolumeChange:
+        operations = (await self._get_inventory(cluster, tenant)).operations
         if done := find_partner_operation(operations, claim, VolumeAction.UNDO, self._deps.clock.now()):
-            return volumes_pb2.UndoVolumeResponse(change=await self._report_done(request, done))
+            return await self._report_done(request, done)
         unfinished = (
             item
             for item in operations
@@ -184,11 +231,17 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         # A scheduled backup must not absorb the undo of an unconfirmed restore.
         undone = min(unfinished, key=lambda item: (not item.changes_volume, item.is_running), default=None)
         if undone is None or not undone.is_running:
-            planner = await self._manager.open_planner(cluster, needs_bucket=False)
-            change = await self._start(request, planner, [await planner.plan_undo(claim)], {})
-            return volumes_pb2.UndoVolumeResponse(change=change)
+            planner = await self._open_planner(cluster, tenant, needs_bucket=False)
+            group = await planner.plan_undo(claim)
+            if tenant:
+                by_id = {item.id: item for item in planner.inventory.operations}
+                for operation in group:
+                    tenant.check_control(by_id[operation.undoes])
+            return await self._start(request, planner, [group], {}, tenant)
+        if tenant:
+            tenant.check_control(undone)
         if undone.phase in UNSTOPPABLE_PHASES:
-            raise Refused(
+            raise ClaimRefused(
                 f"Cannot cancel {undone.subject} in phase {undone.phase}.",
                 f"Wait for its end with `fairlead volume ls {claim} --cluster {cluster} --wait`.",
                 reason=Reason.OPERATION_IN_PROGRESS,
@@ -196,23 +249,24 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         change = _begin_change(request, [undone.id])
         canceled = [item for item in list_group(operations, undone) if item.is_running]
         if not request.validate_only:
-            canceled = await self._manager.cancel(undone.id, get_caller().name)
+            canceled = await self._manager.cancel(undone.id, get_caller().name, is_member=tenant is not None)
         change.cancels = True
         canceled.sort(key=lambda item: item.claim != claim)
         change.operations.extend(map((await self._open_messages()).build_operation, canceled))
-        return volumes_pb2.UndoVolumeResponse(change=change)
+        return change
 
     async def WatchVolumeOperations(
         self, request: volumes_pb2.WatchVolumeOperationsRequest, context: Any
     ) -> AsyncIterator[volumes_pb2.WatchVolumeOperationsResponse]:
         """Stream the state and progress of operations until none is running."""
         cluster, ids, last_sent = _parse_cluster(request.cluster), [*dict.fromkeys(request.ids)], None
-        messages, by_id = await self._open_messages(), dict[str, VolumeOperation]()
+        async with self._open_tenant(cluster) as tenant:
+            messages, by_id = await self._open_messages(), dict[str, VolumeOperation]()
         while True:
             version = self._deps.feed.get_version(TOPIC)
             # A finished operation can expire while the others still run.
             by_id = {key: item for key, item in by_id.items() if key in ids and item.is_finished}
-            by_id |= {item.id: item for item in (await self._manager.get_inventory(cluster)).operations}
+            by_id |= {item.id: item for item in (await self._get_inventory(cluster, tenant)).operations}
             ids = ids or [key for key, item in by_id.items() if item.is_running]
             if unknown := set(ids) - by_id.keys():
                 raise Missing(
@@ -253,12 +307,37 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         claim = request.claim and _parse_claim(request.claim)
         return await delete_volume_backups(self._deps, _parse_cluster(request.cluster), claim, request)
 
+    @asynccontextmanager
+    async def _open_tenant(self, cluster: str) -> AsyncIterator[TenantVolumes | None]:
+        """Provide the caller's tenant, and rewrite errors for its members. Other callers get None."""
+        if (scope := get_caller().tenant) is None:
+            yield None
+            return
+        try:
+            yield await self._manager.open_tenant(cluster, scope.name)
+        except FairleadError as error:
+            rewritten = rewrite_error(error)
+            if rewritten is not error:
+                _log.info("refused a member's volume request", user=get_caller().name, error=error.message)
+            raise rewritten from None
+
+    async def _get_inventory(self, cluster: str, tenant: TenantVolumes | None) -> VolumeInventory:
+        inventory = await self._manager.get_inventory(cluster)
+        return tenant.select(inventory) if tenant else inventory
+
+    async def _open_planner(
+        self, cluster: str, tenant: TenantVolumes | None, needs_bucket: bool = True
+    ) -> VolumePlanner:
+        planner = await self._manager.open_planner(cluster, needs_bucket)
+        return tenant.limit_planner(planner) if tenant else planner
+
     async def _start(
         self,
         request: _ChangeRequest,
         planner: VolumePlanner,
         groups: Sequence[Group],
         skipped: Mapping[str, FairleadError],
+        tenant: TenantVolumes | None = None,
     ) -> volumes_pb2.VolumeChange:
         """Check and describe all planned operations, and then start them unless the request is a dry run."""
         operations = [item for group in groups for item in group]
@@ -267,7 +346,7 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         for claim, error in skipped.items():
             change.skipped.add(claim=claim, message=str(error), excluded=claim in excluded)
         for group in groups:
-            await self._manager.submit(group, planner.access.state, validate_only=True)
+            await self._manager.submit(group, planner.access.state, validate_only=True, tenant=tenant)
             change.warnings.extend([warning async for warning in list_warnings(planner, group)])
         for operation in operations:
             message = messages.build_operation(operation, is_started=not request.validate_only)
@@ -279,7 +358,7 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             return change
         for group in groups:
             requested = [replace(item, principal=get_caller().name) for item in group]
-            await self._manager.submit(requested, planner.access.state)
+            await self._manager.submit(requested, planner.access.state, tenant=tenant)
         return change
 
     async def _report_done(self, request: _ChangeRequest, operation: VolumeOperation) -> volumes_pb2.VolumeChange:
@@ -292,7 +371,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         return change
 
     async def _open_messages(self) -> VolumeMessages:
-        return VolumeMessages(await self._deps.get_bucket() if self._deps.get_bucket else None, self._manager.attempts)
+        bucket = await self._deps.get_bucket() if self._deps.get_bucket else None
+        return VolumeMessages(bucket, self._manager.attempts, is_for_member=get_caller().tenant is not None)
 
     async def _record_event(self, kind: str, message: str, cluster: str) -> None:
         await commit_change(
@@ -306,6 +386,9 @@ def _parse_cluster(text: str) -> str:
 
 def _parse_claim(text: str) -> str:
     """Return a valid NAMESPACE/NAME. It becomes part of Kubernetes API paths, directories and object names in S3."""
+    tenant = get_caller().tenant
+    if tenant and "/" not in text:
+        text = f"{tenant.name}/{text}"
     if not _CLAIM.fullmatch(text):
         raise Invalid(
             f"Invalid PersistentVolumeClaim {text[:320]!r}.",
@@ -313,6 +396,18 @@ def _parse_claim(text: str) -> str:
             reason=Reason.RESOURCE_NAME_INVALID,
         )
     return text
+
+
+async def _find_skipped(planner: VolumePlanner) -> dict[str, FairleadError]:
+    """Return the claims that a backup of all volumes leaves out, with the reason for each."""
+    skipped: dict[str, FairleadError] = {}
+    busy = {item.claim for item in planner.inventory.operations if item.changes_volume}
+    for volume in planner.inventory.volumes:
+        if volume.is_excluded:
+            skipped[volume.claim] = Refused("Name the claim to back it up anyway.")
+        elif not busy.isdisjoint(member.claim for member in await planner.list_group(volume)):
+            skipped[volume.claim] = Refused("The volume is being restored or moved.", "Back it up afterward.")
+    return skipped
 
 
 def _list_known_claims(inventory: VolumeInventory) -> set[str]:

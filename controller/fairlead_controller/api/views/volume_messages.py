@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from fairlead.api.v1 import volumes_pb2
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.model.backups.volume_coverage import NoBackupReason, UnsupportedVolume
-from fairlead_controller.model.backups.volumes import VolumeBackup, VolumeInventory, VolumeOperation
+from fairlead_controller.model.backups.volumes import VolumeAction, VolumeBackup, VolumeInventory, VolumeOperation
 from fairlead_controller.volumes.attempts import Attempt
+from fairlead_controller.volumes.tenant_errors import ASK_ADMIN
 from fairlead_wire.protocol.volumes import get_copy_path
+
+_MEMBER_DESCRIPTIONS: Mapping[str, str] = {
+    NoBackupReason.LOST: "The PersistentVolume is missing or bound to another PVC. Ask a fleet admin.",
+    NoBackupReason.NO_S3: "The cluster has no backup storage. Ask a fleet admin.",
+    NoBackupReason.NO_SCHEDULE: "The cluster has no backup schedule. Run `fairlead volume backup`, or ask a fleet admin.",
+}
 
 
 def format_repository_url(bucket: FleetBucket, path: str) -> str:
@@ -27,16 +34,40 @@ def build_unsupported_message(volume: UnsupportedVolume) -> volumes_pb2.Unsuppor
     )
 
 
+def describe_unsupported_to_member(volumes: Iterable[UnsupportedVolume]) -> list[str]:
+    """Return a note for each volume that cannot be backed up, without an admin's commands."""
+    return [
+        f"PVC {volume.claim} is not backed up. {_MEMBER_DESCRIPTIONS.get(volume.reason, volume.reason.description)}"
+        for volume in volumes
+    ]
+
+
+def hide_fleet(listing: volumes_pb2.ListVolumesResponse) -> None:
+    """Remove the nodes, the paths and an admin's commands from the volumes in a member's listing."""
+    volumes: list[volumes_pb2.Volume | volumes_pb2.UnsupportedVolume] = [*listing.volumes, *listing.unsupported_volumes]
+    for volume in volumes:
+        volume.ClearField("node")
+        if volume.HasField("usage"):
+            volume.usage.ClearField("node")
+            volume.usage.ClearField("path")
+        if description := _MEMBER_DESCRIPTIONS.get(volume.not_backed_up.reason):
+            volume.not_backed_up.message = description
+
+
 def _build_reason(reason: NoBackupReason) -> volumes_pb2.NotBackedUp:
     return volumes_pb2.NotBackedUp(reason=reason, message=reason.description)
 
 
 @dataclass(frozen=True)
 class VolumeMessages:
-    """Builds messages with the fleet's bucket, if any, and the progress of the running operations."""
+    """Builds messages with the fleet's bucket, if any, and the progress of the running operations.
+
+    With `is_for_member`, operations and backups name neither nodes, paths, the bucket nor other namespaces.
+    """
 
     bucket: FleetBucket | None
     attempts: Mapping[str, Attempt]
+    is_for_member: bool = False
 
     def build_volume(
         self, inventory: VolumeInventory, claim: str, is_current: bool, schedule_gap: NoBackupReason | None
@@ -66,7 +97,7 @@ class VolumeMessages:
         """Describe a stored or a planned operation."""
         attempt = self.attempts.get(operation.id, Attempt()) if operation.is_running else Attempt()
         previous = operation.source if operation.has_previous and not operation.is_finished else None
-        return volumes_pb2.VolumeOperation(
+        message = volumes_pb2.VolumeOperation(
             id=operation.id if is_started else "",
             claim=operation.claim,
             action=operation.action,
@@ -82,7 +113,11 @@ class VolumeMessages:
             lost_files=operation.lost_files.names,
             lost_file_count=operation.lost_files.count,
             create_time=to_timestamp(operation.created_at),
+            keeps_previous=previous is not None,
         )
+        if self.is_for_member:
+            _hide_details(message, operation)
+        return message
 
     def _build_backup(self, backup: VolumeBackup, path: str) -> volumes_pb2.VolumeBackup:
         return volumes_pb2.VolumeBackup(
@@ -95,5 +130,17 @@ class VolumeMessages:
             seconds=backup.seconds,
             partner_claims=backup.partners,
             frozen_seconds=backup.frozen_seconds,
-            repository=format_repository_url(self.bucket, path) if self.bucket else "",
+            repository=format_repository_url(self.bucket, path) if self.bucket and not self.is_for_member else "",
         )
+
+
+def _hide_details(message: volumes_pb2.VolumeOperation, operation: VolumeOperation) -> None:
+    message.ClearField("node")
+    message.ClearField("previous_node")
+    message.ClearField("previous_path")
+    if message.waits_for:
+        message.waits_for = "Waiting for other operations, the cluster or the backup storage."
+    if message.error:
+        message.error = operation.tenant_error or f"The operation failed. {ASK_ADMIN}"
+    if operation.backup and operation.action is VolumeAction.RESTORE and not operation.tenant:
+        message.backup.ClearField("partner_claims")  # an admin can restore the backup of any namespace

@@ -21,6 +21,15 @@ def get_directory_id(root: str, name: str) -> str:
 
 
 @dataclass(frozen=True)
+class Namespace:
+    """A Namespace object. Its UID distinguishes it from earlier namespaces with the same name."""
+
+    name: str
+    uid: str
+    created_at: float
+
+
+@dataclass(frozen=True)
 class Volume:
     """A bound PersistentVolume. `claim` is NAMESPACE/NAME, and `node` is empty for a shared volume.
 
@@ -39,6 +48,8 @@ class Volume:
     labels: tuple[tuple[str, str], ...] = ()
     annotations: tuple[tuple[str, str], ...] = ()
     """The claim's annotations, except for those that describe its binding."""
+    namespace_uid: str = ""
+    """Set only in a cluster with tenants."""
 
     @property
     def namespace(self) -> str:
@@ -88,6 +99,9 @@ class VolumeBackup:
     """The generation of the directory into which this backup was last restored."""
     awaits_check: bool = False
     """Whether only checksums have verified the backup. Until `restic check` passes, it may be incomplete."""
+    namespace_uid: str = ""
+    is_from_member: bool = False
+    """Whether a tenant's member caused the backup. It then neither replaces nor postpones a scheduled backup."""
 
 
 @dataclass(frozen=True)
@@ -218,6 +232,9 @@ class VolumeOperation:
     - `is_partner`: the request named another claim of the group.
     - `generation`: the first of three generations for this operation, or 0 if an agent is too old for them.
     - `verified_backup_id`: the backup with which the staged copy was last compared.
+    - `tenant`: the tenant whose member caused the operation, or empty for an admin and the schedule.
+    - `tenant_error`: the text of `error` for members, if one is known.
+    - `pauses_tenant`: an admin has canceled this operation of a member.
     """
 
     id: str
@@ -245,6 +262,9 @@ class VolumeOperation:
     group: str = ""
     is_partner: bool = False
     generation: int = 0
+    tenant: str = ""
+    tenant_error: str = ""
+    pauses_tenant: bool = False
 
     @property
     def installed_generation(self) -> int:
@@ -319,6 +339,12 @@ class VolumeInventory:
     """The names of the directories that only released PersistentVolumes refer to."""
     directories: tuple[VolumeDirectory, ...] = ()
     """The local directories, as their agents last measured them."""
+    namespaces: tuple[Namespace, ...] = ()
+    """Listed only in a cluster with tenants."""
+
+    def find_namespace_uid(self, name: str) -> str:
+        """Return the UID of a listed namespace, or an empty string."""
+        return next((item.uid for item in self.namespaces if item.name == name), "")
 
     def find_volume(self, claim: str) -> Volume | None:
         """Return the volume that a claim is bound to."""

@@ -17,15 +17,28 @@ SETTLING_DAYS = 7
 """After backups on this many later days, a smaller or recreated volume no longer counts as a possible accident."""
 MIN_SHRINK_BYTES = 1024**2
 """A smaller loss is normal for a volume with only a few state files."""
+MEMBER_RETENTION = 5
+"""The number of a volume's backups that are kept from those that a tenant's members have caused."""
 
 
-def list_expired_backups(backups: Sequence[VolumeBackup], settings: VolumeBackupSettings) -> list[VolumeBackup]:
-    """Return the backups that no rule keeps. `backups` is in the repository's order, newest first."""
+def list_expired_backups(backups: Sequence[VolumeBackup], settings: VolumeBackupSettings | None) -> list[VolumeBackup]:
+    """Return the backups that no rule keeps. `backups` is in the repository's order, newest first.
+
+    The backups of a tenant's members replace only each other. Without a schedule, no other backups expire.
+    """
+    expired = _list_expired([backup for backup in backups if backup.is_from_member], MEMBER_RETENTION, (0, 0, 0))
+    if settings:
+        others = [backup for backup in backups if not backup.is_from_member]
+        expired += _list_expired(others, settings.retention, settings.kept_periods)
+    return expired
+
+
+def _list_expired(backups: Sequence[VolumeBackup], count: int, periods: tuple[int, int, int]) -> list[VolumeBackup]:
     good = [backup for backup in backups if backup.verified_at and backup.size]
     checked = [backup for backup in good if not backup.awaits_check]
-    days, weeks, months = settings.kept_periods
+    days, weeks, months = periods
     retained = {
-        *_list_newest(backups, settings.retention),
+        *_list_newest(backups, count),
         *checked[:1],  # all newer backups may be incomplete
         *_list_first_of_periods(good, _get_day, days),
         *_list_first_of_periods(good, _get_week, weeks),

@@ -3,6 +3,9 @@
 A backup is due one interval after the newest verified backup, or after a growing delay if the last attempt failed. It
 starts only while the window is open. The exception is the first attempt after a restore, undo or move: until then,
 the newest backup can have the contents that the user rejected, and the loss of the node would bring them back.
+
+The backups of a tenant's members do not postpone the schedule. A backup that follows a member's restore, or repeats a
+member's failed backup, counts as the member's. Members therefore cannot cause the expiry of scheduled backups.
 """
 
 from __future__ import annotations
@@ -38,6 +41,7 @@ class ScheduledBackup:
     claim: str
     due_at: float
     needs_window: bool = True
+    tenant: str = ""
 
 
 def list_due_backups(inventory: VolumeInventory, settings: VolumeBackupSettings, now: float) -> list[ScheduledBackup]:
@@ -59,11 +63,15 @@ def plan_next_backup(
     for change in reversed(inventory.operations):
         is_attempted = failure is not None and failure.created_at > change.created_at
         if change.target.name == volume.name and not is_attempted and needs_backup_after(inventory, change, now):
-            return ScheduledBackup(volume.claim, change.updated_at + STARTUP_SECONDS, needs_window=False)
+            return ScheduledBackup(
+                volume.claim, change.updated_at + STARTUP_SECONDS, needs_window=False, tenant=change.tenant
+            )
     if failure:
         delay = min(interval, RETRY_SECONDS * (1 << min(failure.failures, 20)))
-        return ScheduledBackup(volume.claim, _add_delay(failure.updated_at, delay, settings.daily_window))
-    backed_up_at = _find_backup_time(inventory, volume, now)
+        return ScheduledBackup(
+            volume.claim, _add_delay(failure.updated_at, delay, settings.daily_window), tenant=failure.tenant
+        )
+    backed_up_at = _find_backup_time(inventory, volume, now, counts_members=False)
     if backed_up_at > -inf:
         return ScheduledBackup(volume.claim, _add_delay(backed_up_at, interval, settings.daily_window))
     is_from_wrong_clock = volume.created_at > now + interval
@@ -116,7 +124,8 @@ def _is_window_open(settings: VolumeBackupSettings, now: float) -> bool:
     return window is None or window.is_open(now)
 
 
-def _find_backup_time(inventory: VolumeInventory, volume: Volume, now: float) -> float:
+def _find_backup_time(inventory: VolumeInventory, volume: Volume, now: float, counts_members: bool = True) -> float:
     """Return the time of a volume's newest verified backup that is not in the future, or minus infinity."""
-    backups = inventory.list_backups(volume.claim, volume.name)
-    return next((item.created_at for _, item in backups if item.verified_at and item.created_at <= now), -inf)
+    backups = (item for _, item in inventory.list_backups(volume.claim, volume.name))
+    counted = (item for item in backups if counts_members or not item.is_from_member)
+    return next((item.created_at for item in counted if item.verified_at and item.created_at <= now), -inf)

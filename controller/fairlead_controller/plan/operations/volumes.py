@@ -44,10 +44,10 @@ def complete_phase(operation: VolumeOperation) -> VolumeOperation:
     return replace(operation, phase=successors[operation.phase])
 
 
-def fail_operation(operation: VolumeOperation, error: str) -> VolumeOperation:
+def fail_operation(operation: VolumeOperation, error: str, tenant_error: str = "") -> VolumeOperation:
     """Return an operation that undoes its changes and then fails."""
     phase = VolumePhase.FAILED if operation.action is VolumeAction.BACKUP else VolumePhase.ROLL_BACK
-    return replace(operation, phase=phase, error=error, failed_phase=operation.phase)
+    return replace(operation, phase=phase, error=error, tenant_error=tenant_error, failed_phase=operation.phase)
 
 
 def abandon_operation(operation: VolumeOperation) -> VolumeOperation:

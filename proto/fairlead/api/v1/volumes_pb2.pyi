@@ -115,6 +115,7 @@ class VolumeOperation(_message.Message):
     CREATE_TIME_FIELD_NUMBER: _builtins.int
     LOST_FILES_FIELD_NUMBER: _builtins.int
     LOST_FILE_COUNT_FIELD_NUMBER: _builtins.int
+    KEEPS_PREVIOUS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID for `WatchVolumeOperations`. Empty if the operation has not been started."""
     claim: _builtins.str
@@ -143,6 +144,8 @@ class VolumeOperation(_message.Message):
     """Why the operation failed or is being rolled back."""
     lost_file_count: _builtins.int
     """The number of all omitted files and directories."""
+    keeps_previous: _builtins.bool
+    """Whether previous contents are kept. Unlike `previous_node`, this is also set for a tenant's member."""
     @_builtins.property
     def backup(self) -> Global___VolumeBackup:
         """The backup that is restored or was created, if any."""
@@ -180,10 +183,11 @@ class VolumeOperation(_message.Message):
         create_time: _timestamp_pb2.Timestamp | None = ...,
         lost_files: _abc.Iterable[_builtins.str] | None = ...,
         lost_file_count: _builtins.int = ...,
+        keeps_previous: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "create_time", b"create_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "claim", b"claim", "create_time", b"create_time", "error", b"error", "id", b"id", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "claim", b"claim", "create_time", b"create_time", "error", b"error", "id", b"id", "keeps_previous", b"keeps_previous", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

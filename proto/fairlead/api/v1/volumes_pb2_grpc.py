@@ -27,6 +27,8 @@ if _version_not_supported:
 
 class VolumeServiceStub:
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
+    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
     """
 
     def __init__(self, channel):
@@ -89,6 +91,8 @@ class VolumeServiceStub:
 
 class VolumeServiceServicer:
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
+    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
     """
 
     def ListVolumes(self, request, context):
@@ -226,6 +230,8 @@ def add_VolumeServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class VolumeService:
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
+    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
     """
 
     @staticmethod

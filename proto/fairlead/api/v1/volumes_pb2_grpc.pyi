@@ -27,7 +27,10 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class VolumeServiceStub:
-    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs)."""
+    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
+    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -59,7 +62,10 @@ class VolumeServiceStub:
 
 @_typing.type_check_only
 class VolumeServiceAsyncStub(VolumeServiceStub):
-    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs)."""
+    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
+    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListVolumes: _aio.UnaryUnaryMultiCallable[_volumes_pb2.ListVolumesRequest, _volumes_pb2.ListVolumesResponse]  # type: ignore[assignment]
@@ -87,7 +93,10 @@ class VolumeServiceAsyncStub(VolumeServiceStub):
     """Permanently deletes unused backups, such as those of a deleted PVC or cluster. Repeat an interrupted call."""
 
 class VolumeServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs)."""
+    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
+    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    """
 
     @_abc_1.abstractmethod
     def ListVolumes(

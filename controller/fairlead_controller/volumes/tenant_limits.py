@@ -1,0 +1,105 @@
+"""Limits the volume operations of a tenant's members, which share disks, queues and the bucket with others. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from fairlead_controller.model.backups.volumes import (
+    VolumeAction,
+    VolumeBackup,
+    VolumeInventory,
+    VolumeOperation,
+    VolumePhase,
+)
+from fairlead_controller.plan.operations.volumes import HISTORY_SECONDS
+from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_controller.volumes.tenant_errors import ClaimRefused
+from fairlead_wire.display.formatting import format_size
+from fairlead_wire.reasons import Reason
+
+MAX_HOURLY_REQUESTS = 10
+"""The limit for the backups of each claim, and for the restores and undos of each tenant."""
+MAX_UNCONFIRMED_RESTORES = 3
+"""Each keeps a copy of its volumes, which no ResourceQuota counts."""
+BACKUP_QUOTA_FACTOR = 10
+"""The total size of the members' backups, as a multiple of the tenant's storage quota."""
+MIN_BACKUP_BYTES = 1024**2
+PAUSE_SECONDS = 900.0
+"""After an admin cancels a member's operation, the admin has this time to start the change that it blocked."""
+
+
+def check_request_allowed(group: Sequence[VolumeOperation], existing: Iterable[VolumeOperation], now: float) -> None:
+    """Raise `Refused` if a member may not start a group of operations in addition to the tenant's existing ones."""
+    first = group[0]
+    own = [item for item in existing if item.tenant == first.tenant]
+    if any(item.pauses_tenant and 0 <= now - item.updated_at < PAUSE_SECONDS for item in own):
+        raise ClaimRefused(
+            "A fleet admin has canceled a volume operation of your tenant.",
+            f"Try again in {PAUSE_SECONDS / 60:.0f} minutes.",
+            Reason.OPERATION_IN_PROGRESS,
+        )
+    if first.action is VolumeAction.BACKUP:
+        for operation in group:
+            backups = [item for item in own if item.action is VolumeAction.BACKUP and item.claim == operation.claim]
+            _check_rate(backups, f"backups of volume {operation.claim}", now)
+        return
+    changes = [item for item in own if item.action is not VolumeAction.BACKUP]
+    _check_rate(changes, "restores and undos", now)
+    unconfirmed = [item for item in changes if item.phase in (VolumePhase.AWAIT_CONFIRMATION, VolumePhase.DISCARD)]
+    keeps_copy = first.action is VolumeAction.RESTORE and any(item.has_previous for item in group)
+    if keeps_copy and _count_requests(unconfirmed) >= MAX_UNCONFIRMED_RESTORES:
+        raise ClaimRefused(
+            f"Your tenant has {MAX_UNCONFIRMED_RESTORES} unconfirmed restores, and each keeps a copy of a volume.",
+            "Run `fairlead volume ls` to list them, and `fairlead volume confirm PVC` to delete a copy.",
+            Reason.RESTORE_UNCONFIRMED,
+        )
+
+
+def check_backup_quota(inventory: VolumeInventory, storage: str) -> None:
+    """Raise `Refused` if the members' backups in a tenant's inventory have reached the limit for its storage quota."""
+    backups = (backup for record in inventory.repositories for backup in record.backups if backup.is_from_member)
+    used_bytes = sum(max(_get_data_bytes(backup), MIN_BACKUP_BYTES) for backup in backups)
+    if used_bytes >= BACKUP_QUOTA_FACTOR * parse_quantity(storage):
+        raise ClaimRefused(
+            f"The backups of your tenant's members have reached {BACKUP_QUOTA_FACTOR} times its storage quota.",
+            "Ask a fleet admin to delete the backups of deleted PVCs, or to raise the quota.",
+        )
+
+
+def check_backup_fits(restore: VolumeOperation, inventory: VolumeInventory) -> None:
+    """Raise `Refused` if a restore would fill another volume beyond the request that the ResourceQuota counts."""
+    assert restore.backup is not None
+    target = restore.target
+    is_own_backup = any(item.id == restore.backup.id for _, item in inventory.list_backups(target.claim, target.name))
+    data_bytes = _get_data_bytes(restore.backup)
+    if not is_own_backup and data_bytes > parse_quantity(target.capacity):
+        raise ClaimRefused(
+            f"The backup has {format_size(data_bytes)}, but PVC {target.claim} requests only {target.capacity}.",
+            "Create a larger PVC, and restore into it with `--to`.",
+        )
+
+
+def _check_rate(operations: Sequence[VolumeOperation], subject: str, now: float) -> None:
+    for item in operations:
+        if item.is_running and item.phase is not VolumePhase.DISCARD:
+            raise ClaimRefused(
+                f"Your tenant's {subject} run one at a time, and one is in progress.",
+                "Run `fairlead volume ls --wait`, and try again.",
+                Reason.OPERATION_IN_PROGRESS,
+            )
+    recent = [item for item in operations if 0 <= now - item.created_at < HISTORY_SECONDS]
+    if _count_requests(recent) >= MAX_HOURLY_REQUESTS:
+        minutes = (min(item.created_at for item in recent) + HISTORY_SECONDS - now) // 60 + 1
+        raise ClaimRefused(
+            f"Your tenant has reached the limit of {MAX_HOURLY_REQUESTS} {subject} per hour.",
+            f"Try again in {minutes:.0f} min.",
+        )
+
+
+def _count_requests(operations: Iterable[VolumeOperation]) -> int:
+    return len({item.group or item.id for item in operations})
+
+
+def _get_data_bytes(backup: VolumeBackup) -> int:
+    """Return the size of a backup without the holes of sparse files, if that is known."""
+    return min(backup.disk_bytes or backup.size, backup.size)
