@@ -12,6 +12,7 @@ from itertools import count
 import pytest
 
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
+from fairlead_controller.plan.operations.volume_retention import MEMBER_RETENTION
 from fairlead_controller.plan.operations.volumes import PHASES, UNSTOPPABLE_PHASES
 from fairlead_controller.volumes import attempts
 from fairlead_controller.volumes.group_phases import GroupRunner
@@ -352,3 +353,21 @@ def test_newer_contents_on_a_former_member_are_reported(simulate):
         assert f"--backup {restore.backup.id[:12]}`" in skipped[CLAIM].next_step
 
     simulate(test, servers=3)
+
+
+@pytest.mark.parametrize("schedule", [False, {"retention": 1}])
+def test_a_members_backups_replace_only_each_other(simulate, schedule):
+    async def test(user):
+        await user.start_volume_backup()
+        original = (await user.finish_volume()).backup.id
+        await user.apply(change_spec(user.read_spec(), backups={"volumes": schedule}))
+        for _ in range(MEMBER_RETENTION + 1):
+            [backup] = await user.plan_backup()
+            await user.submit([replace(backup, tenant="shop", target=replace(backup.target, namespace_uid="uid"))])
+            await user.finish_volume()
+        [repository] = (await user.open_planner()).inventory.repositories
+        *members, oldest = repository.backups
+        assert [(item.is_from_member, item.namespace_uid) for item in members] == [(True, "uid")] * MEMBER_RETENTION
+        assert oldest.id == original
+
+    simulate(test)

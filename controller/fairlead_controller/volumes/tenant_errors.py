@@ -1,7 +1,7 @@
 """Rewrites errors for a tenant's members. No I/O.
 
-An error can name nodes, host paths, the bucket or another tenant's objects, and can suggest an admin's command. A member
-therefore gets its text only if that text is known to be safe, and otherwise a fixed text for its reason code.
+An error can name nodes, host paths, the bucket or another tenant's objects, and can suggest an admin's command. A
+member therefore gets its text only if that text is known to be safe, and otherwise a fixed text for its reason code.
 """
 
 from __future__ import annotations

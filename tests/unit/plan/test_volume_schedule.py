@@ -54,3 +54,21 @@ def test_history_keeps_a_missed_rollback_until_a_retry_succeeds():
     assert list_obsolete_operations([missed, retry], 86400) == []
     history = [missed, retry, replace(retry, id="3", phase=model.VolumePhase.SUCCEEDED, error="")]
     assert list_obsolete_operations(history, 86400) == history
+
+
+def test_a_members_backup_does_not_postpone_the_schedule():
+    backups = (replace(GOOD, created_at=250, is_from_member=True), GOOD)
+    inventory = model.VolumeInventory((VOLUME,), (model.VolumeRepository("", VOLUME, backups),))
+    scheduled = plan_next_backup(inventory, VOLUME, SETTINGS, now=300)
+    assert (scheduled.due_at, scheduled.tenant) == (1100, "")
+
+
+RESTORED = replace(FAILED, action=model.VolumeAction.RESTORE, phase=model.VolumePhase.SUCCEEDED, error="")
+
+
+@pytest.mark.parametrize("cause", [FAILED, RESTORED])
+def test_a_backup_that_a_member_causes_counts_as_the_members(cause):
+    operations = (replace(cause, created_at=150, tenant="shop"),)
+    inventory = model.VolumeInventory((VOLUME,), (model.VolumeRepository("", VOLUME, (GOOD,)),), operations)
+    scheduled = plan_next_backup(inventory, VOLUME, SETTINGS, now=300)
+    assert (scheduled.due_at, scheduled.tenant) == (260, "shop")

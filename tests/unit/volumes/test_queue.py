@@ -72,3 +72,9 @@ def test_canceled_operations_release_their_slot_and_their_place():
         return await tasks[3]
 
     assert run_virtual(run()) == 5
+
+
+@pytest.mark.parametrize("phase", [VolumePhase.BACK_UP, VolumePhase.VERIFY])
+def test_a_tenants_members_leave_a_slot_for_other_backups(phase):
+    flood = [(replace(build(phase, name), action=VolumeAction.BACKUP, tenant="shop"), DAY) for name in "abc"]
+    assert measure_waits(*flood, (build(phase, "other"), 1)) == [0, DAY, 2 * DAY, 0]

@@ -2,8 +2,8 @@
 
 Unsupported claims have their own list, because scripts pass the entries of `volumes` to `fairlead volume backup`.
 
-A tenant's member works on an inventory that has only the tenant's part, so other claims appear not to exist. Each method
-that members can call runs in `_open_tenant`, which also rewrites its errors.
+A tenant's member works on an inventory that has only the tenant's part, so other claims appear not to exist. Each
+method that members can call runs in `_open_tenant`, which also rewrites its errors.
 """
 
 from __future__ import annotations
