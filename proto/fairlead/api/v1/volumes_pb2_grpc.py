@@ -27,8 +27,9 @@ if _version_not_supported:
 
 class VolumeServiceStub:
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
-    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
-    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC
+    without a namespace is in the tenant's first namespace.
+    A member cannot set `target_node`, and `cached` has no effect.
     """
 
     def __init__(self, channel):
@@ -91,8 +92,9 @@ class VolumeServiceStub:
 
 class VolumeServiceServicer:
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
-    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
-    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC
+    without a namespace is in the tenant's first namespace.
+    A member cannot set `target_node`, and `cached` has no effect.
     """
 
     def ListVolumes(self, request, context):
@@ -230,8 +232,9 @@ def add_VolumeServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class VolumeService:
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
-    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
-    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC
+    without a namespace is in the tenant's first namespace.
+    A member cannot set `target_node`, and `cached` has no effect.
     """
 
     @staticmethod

@@ -28,8 +28,9 @@ GRPC_VERSION: str
 
 class VolumeServiceStub:
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
-    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
-    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC
+    without a namespace is in the tenant's first namespace.
+    A member cannot set `target_node`, and `cached` has no effect.
     """
 
     @_typing.overload
@@ -63,8 +64,9 @@ class VolumeServiceStub:
 @_typing.type_check_only
 class VolumeServiceAsyncStub(VolumeServiceStub):
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
-    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
-    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC
+    without a namespace is in the tenant's first namespace.
+    A member cannot set `target_node`, and `cached` has no effect.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -94,8 +96,9 @@ class VolumeServiceAsyncStub(VolumeServiceStub):
 
 class VolumeServiceServicer(metaclass=_abc_1.ABCMeta):
     """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs).
-    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC without
-    a namespace is in the tenant's first namespace. A member cannot set `target_node`, and `cached` has no effect.
+    A tenant's member gets only that tenant's PVCs, without nodes, paths, repositories and released volumes. A PVC
+    without a namespace is in the tenant's first namespace.
+    A member cannot set `target_node`, and `cached` has no effect.
     """
 
     @_abc_1.abstractmethod
