@@ -468,6 +468,9 @@ class TableUsers:
     def get(self, name: str) -> User | None:
         return self.tables.users.get(name)
 
+    def all(self) -> tuple[User, ...]:
+        return tuple(self.tables.users.values())
+
     def put(self, user: User) -> None:
         self.tables.users[user.name] = user
 
