@@ -92,6 +92,7 @@ SECTIONS = {
     },
     "Users and access": {
         "user": LazyCommand("fairlead_cli.commands.access.users:app", "Manage users and their roles (RBAC)."),
+        "tenant": LazyCommand("fairlead_cli.commands.tenants:app", "Show the quotas and usage of tenants."),
         "login": LazyCommand(
             "fairlead_cli.commands.access.login:app", "Log in with an invitation or single sign-on (OIDC)."
         ),

@@ -24,7 +24,9 @@ PAGE_SIZE = 200
 MAX_PAGE_BYTES = MAX_MESSAGE_BYTES // 2
 """A message over gRPC's limit would close the agent's session."""
 _RESOURCES_BY_API = {
-    "/api/v1": "namespaces nodes persistentvolumeclaims persistentvolumes pods replicationcontrollers services",
+    "/api/v1": (
+        "namespaces nodes persistentvolumeclaims persistentvolumes pods replicationcontrollers resourcequotas services"
+    ),
     "/apis/apiextensions.k8s.io/v1": "customresourcedefinitions",
     "/apis/apps/v1": "daemonsets deployments replicasets statefulsets",
     "/apis/batch/v1": "cronjobs jobs",
@@ -38,6 +40,8 @@ TOKEN_SECRETS = "tokensecrets"  # noqa: S105
 """The name under which the controller may list service account token Secrets, without their content."""
 HELM_RELEASES = "helmreleases"
 """The name under which the controller may list the names of Helm's releases, which Helm stores in Secrets."""
+POD_METRICS = "podmetrics"
+"""The name under which the controller may list the usage of all pods. metrics-server returns it as one page."""
 _SECRET_SELECTORS = {
     TOKEN_SECRETS: {"fieldSelector": "type=kubernetes.io/service-account-token"},
     HELM_RELEASES: {"labelSelector": "owner=helm,name,status notin (superseded,uninstalled)"},
@@ -75,7 +79,8 @@ class ObjectLister:
             return listing_pb2.ObjectPage(items=json.dumps(directories))
         limit = PAGE_SIZE
         accept = METADATA_ONLY if query.resource in _SECRET_SELECTORS else JSON_TYPE
-        trim = {TOKEN_SECRETS: _keep_only_name, HELM_RELEASES: _keep_only_release}.get(query.resource, _trim_metadata)
+        trims = {TOKEN_SECRETS: _keep_only_name, HELM_RELEASES: _keep_only_release, POD_METRICS: _keep_only_usage}
+        trim = trims.get(query.resource, _trim_metadata)
         while limit:
             response = await self._api.read(_build_target(query, limit), accept)
             page = await asyncio.to_thread(_build_page, response, trim)
@@ -125,6 +130,8 @@ def _build_target(query: listing_pb2.ListObjects, limit: int) -> str:
     if query.resource in _SECRET_SELECTORS:
         selection = {"limit": limit, **_SECRET_SELECTORS[query.resource], "continue": query.page_token}
         return f"/api/v1/secrets?{urlencode(selection)}"
+    if query.resource == POD_METRICS:
+        return "/apis/metrics.k8s.io/v1beta1/pods"
     if query.resource not in API_BY_RESOURCE:
         raise HostFailure(f"this agent does not support listing {query.resource}")
     namespace = f"/namespaces/{quote(query.namespace, safe='')}" if query.namespace else ""
@@ -146,6 +153,12 @@ def _keep_only_name(item: Mapping[str, Any]) -> dict[str, Any]:
 def _keep_only_release(item: Mapping[str, Any]) -> dict[str, Any]:
     """Reduce one of Helm's Secrets to the name and namespace of its release."""
     return {"metadata": {"name": item["metadata"]["labels"]["name"], "namespace": item["metadata"]["namespace"]}}
+
+
+def _keep_only_usage(item: Mapping[str, Any]) -> dict[str, Any]:
+    """Reduce a pod's metrics to its namespace and the usage of its containers."""
+    containers = [{"usage": container.get("usage", {})} for container in item.get("containers") or ()]
+    return {"metadata": {"namespace": item["metadata"]["namespace"]}, "containers": containers}
 
 
 def _trim_metadata(item: Mapping[str, Any]) -> dict[str, Any]:

@@ -11,11 +11,12 @@ from typing import Annotated, Any
 
 import typer
 
-from fairlead.api.v1 import clusters_pb2, concerns_pb2, events_pb2, nodes_pb2
+from fairlead.api.v1 import clusters_pb2, concerns_pb2, events_pb2, nodes_pb2, tenants_pb2
 from fairlead_cli.client import Client
 from fairlead_cli.framework.options import ClusterFilter, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_stream_item, print_result
 from fairlead_cli.lookup import get_cluster, list_clusters, list_concerns, list_nodes, list_warnings
+from fairlead_cli.membership import find_own_tenant
 from fairlead_cli.recovery_files import list_clusters as list_emergency_clusters
 from fairlead_cli.render.applications import collect_summaries, format_applications, format_off_site_table
 from fairlead_cli.render.cluster_backups import format_backups_table, format_restore_summary
@@ -26,7 +27,9 @@ from fairlead_cli.render.escaping import trusted_sequence
 from fairlead_cli.render.nodes import format_nodes_table
 from fairlead_cli.render.phases import format_rolling_summary
 from fairlead_cli.render.plain_values import to_plain
+from fairlead_cli.render.tenants import convert_tenant, format_tenant_status
 from fairlead_cli.setup_tasks import SetupTask, decline_tasks, format_tasks, list_open_tasks
+from fairlead_wire.display.tenants import RESOURCES
 from fairlead_wire.errors import Unreachable
 
 # The polling interval for changes that cause no event, such as ages and a node that stops sending heartbeats.
@@ -79,6 +82,30 @@ class StatusReport:
         return self.clusters, nodes, self.concerns, self.warnings, self.remaining
 
 
+@dataclass(frozen=True)
+class MemberReport:
+    """The status for a tenant's member, who sees only that tenant. It has the methods of `StatusReport`."""
+
+    tenants: Sequence[tenants_pb2.Tenant]
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the report as plain data for JSON or YAML output."""
+        return {"tenants": [convert_tenant(tenant) for tenant in self.tenants]}
+
+    def as_text(self) -> str:
+        """Return the tenant's quota, sites and problems."""
+        return "\n\n".join(format_tenant_status(tenant, time.time()) for tenant in self.tenants)
+
+    def without_volatile_fields(self) -> object:
+        """Return the report without the measured amounts, which every sample changes."""
+        return [
+            {key: {**value, "used": None} if key in RESOURCES else value for key, value in tenant.items()}
+            for tenant in self.as_json()["tenants"]
+        ]
+
+
+Report = StatusReport | MemberReport
+
 app = create_command_app()
 
 
@@ -107,7 +134,8 @@ def status(
     """Show the health of sites, clusters and nodes.
 
     Also lists workloads that are not ready, add-ons, Helm releases, backups, the phase of a restore, upgrade or reboot,
-    remaining setup tasks, and any problems that need attention (concerns).
+    remaining setup tasks, and any problems that need attention (concerns). A tenant's member sees the tenant's quota,
+    sites and workloads instead.
 
     If the controller is unreachable, the command fails, but first shows what the emergency kubeconfig can see.
     """
@@ -119,7 +147,7 @@ def status(
             await _watch_status(client, cluster, _create_status_printer(output))
             return
         try:
-            report = await fetch_status(client, cluster)
+            report = await _fetch_report(client, cluster)
         except Unreachable as error:
             if output is OutputFormat.TABLE and list_emergency_clusters(client.context):
                 from fairlead_cli.emergency_status import print_emergency_status  # slow to import
@@ -129,6 +157,15 @@ def status(
         print_result(output, report.as_json(), report.as_text)
 
     run_with_client(context, work)
+
+
+async def _fetch_report(client: Client, cluster: str) -> Report:
+    if find_own_tenant(client.context) is None:
+        return await fetch_status(client, cluster)
+    request = tenants_pb2.ListTenantsRequest(
+        cluster=f"clusters/{cluster}" if cluster else "", include_applications=True
+    )
+    return MemberReport((await client.call(client.tenants.ListTenants, request)).tenants)
 
 
 async def fetch_status(client: Client, name: str) -> StatusReport:
@@ -144,11 +181,11 @@ async def fetch_status(client: Client, name: str) -> StatusReport:
     return StatusReport(clusters, nodes, concerns, [concern for concern in concerns if is_warning(concern)], tasks)
 
 
-def _create_status_printer(output: OutputFormat) -> Callable[[StatusReport], None]:
+def _create_status_printer(output: OutputFormat) -> Callable[[Report], None]:
     """Return a function that redraws the status on a terminal, and otherwise prints it only when it changed."""
     last: list[object] = []
 
-    def print_report(report: StatusReport) -> None:
+    def print_report(report: Report) -> None:
         is_table = output is OutputFormat.TABLE
         if is_terminal() and is_table:
             print_out(trusted_sequence("\x1b[H\x1b[2J") + report.as_text())
@@ -159,7 +196,7 @@ def _create_status_printer(output: OutputFormat) -> Callable[[StatusReport], Non
     return print_report
 
 
-async def _watch_status(client: Client, cluster: str, show: Callable[[StatusReport], None]) -> None:
+async def _watch_status(client: Client, cluster: str, show: Callable[[Report], None]) -> None:
     """Show the status after each event and at least every `REFRESH_INTERVAL_SECONDS`."""
     changed = asyncio.Event()
     listener = asyncio.create_task(_signal_on_events(client, changed))
@@ -168,7 +205,7 @@ async def _watch_status(client: Client, cluster: str, show: Callable[[StatusRepo
         while not listener.done():
             changed.clear()
             try:
-                show(await fetch_status(client, cluster))
+                show(await _fetch_report(client, cluster))
             except Unreachable as error:
                 print_err(f"{error.message} Retrying.")
             with suppress(TimeoutError):
@@ -179,6 +216,8 @@ async def _watch_status(client: Client, cluster: str, show: Callable[[StatusRepo
 
 
 async def _signal_on_events(client: Client, changed: asyncio.Event) -> None:
-    """Set `changed` whenever the controller reports an event."""
+    """Set `changed` whenever the controller reports an event. A tenant's member cannot watch events."""
+    if find_own_tenant(client.context):
+        await asyncio.Event().wait()
     async for _ in client.following(client.events.WatchEvents, events_pb2.WatchEventsRequest()):
         changed.set()

@@ -25,6 +25,7 @@ from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.model.operation import Operation, Step
 from fairlead_controller.model.preflight import JoinFindings
 from fairlead_controller.model.security.credentials import Credential
+from fairlead_controller.model.tenant_usage import TenantSample
 from fairlead_controller.model.usage_history import UsageHistory
 from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
@@ -102,6 +103,8 @@ class ApiDependencies:
     """Restarts the controller's background tasks, and lists those that keep failing."""
     usage_histories: dict[str, UsageHistory] = field(default_factory=dict)
     """The data of the dashboard's charts, by node ID. Only `process.usage_recorder` writes it."""
+    tenant_samples: dict[str, dict[str, TenantSample]] = field(default_factory=dict)
+    """The latest samples, by cluster and tenant name. Only `process.tenant_usage_recorder` writes them."""
 
     @cached_property
     def volumes(self) -> VolumeManager:

@@ -30,6 +30,7 @@ from fairlead.api.v1 import (
     rollbacks_pb2_grpc,
     snapshots_pb2_grpc,
     sso_pb2_grpc,
+    tenants_pb2_grpc,
     volumes_pb2_grpc,
     web_pb2_grpc,
 )
@@ -58,6 +59,7 @@ from fairlead_controller.api.services.restores import RestoreService
 from fairlead_controller.api.services.rollbacks import RollbackService
 from fairlead_controller.api.services.snapshots import SnapshotService
 from fairlead_controller.api.services.sso import SsoLoginService, SsoService
+from fairlead_controller.api.services.tenants import TenantService
 from fairlead_controller.api.services.tokens import TokenService
 from fairlead_controller.api.services.users import InvitationService, UserService
 from fairlead_controller.api.services.volumes import VolumeService
@@ -101,6 +103,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     notifications_pb2_grpc.add_NotificationServiceServicer_to_server(NotificationService(deps), server)
     backups_pb2_grpc.add_BackupServiceServicer_to_server(BackupService(deps), server)
     people_pb2_grpc.add_PeopleServiceServicer_to_server(UserService(deps), server)
+    tenants_pb2_grpc.add_TenantServiceServicer_to_server(TenantService(deps), server)
     kubeconfigs_pb2_grpc.add_KubeconfigServiceServicer_to_server(KubeconfigService(deps), server)
     sso_pb2_grpc.add_SsoServiceServicer_to_server(SsoService(deps, dashboard), server)
     audit_pb2_grpc.add_AuditServiceServicer_to_server(AuditService(deps), server)

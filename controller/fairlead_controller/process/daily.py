@@ -16,6 +16,7 @@ from typing import Protocol
 import structlog
 
 from fairlead_controller.model.event import Event
+from fairlead_controller.model.tenant_usage import RETENTION_MONTHS, Month
 from fairlead_controller.process.creation_times import correct_creation_times
 from fairlead_controller.process.history_expiry import DAY_SECONDS, expire_cluster_history, expire_fleet_history
 from fairlead_controller.store.port import Repositories, Store
@@ -85,8 +86,14 @@ def _prepare_expiry(repositories: Repositories, now: float) -> list[Callable[[Re
     names = repositories.operations.list_cluster_names() | {cluster.name for cluster in repositories.clusters.all()}
     return [
         partial(expire_fleet_history, now=now),
+        partial(_expire_tenant_usage, now=now),
         *(partial(expire_cluster_history, name=name, now=now) for name in sorted(names)),
     ]
+
+
+def _expire_tenant_usage(repositories: Repositories, now: float) -> int:
+    """Delete the usage of tenants in whole months, so that no report has only a part of its month."""
+    return repositories.tenant_usage.prune(Month.containing(now).shift(-RETENTION_MONTHS).days.start)
 
 
 @asynccontextmanager

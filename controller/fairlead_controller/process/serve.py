@@ -44,6 +44,7 @@ from fairlead_controller.process.notifications.patch_check import check_patches_
 from fairlead_controller.process.setup import read_fleet_and_ca
 from fairlead_controller.process.takeover.fencing import ControllerFencing
 from fairlead_controller.process.takeover.node_backups import NodeBackups
+from fairlead_controller.process.tenant_usage_recorder import record_tenant_usage_forever
 from fairlead_controller.process.usage_recorder import UsageRecorder
 from fairlead_controller.reconcile.returned_nodes import delete_returned_nodes_forever
 from fairlead_controller.spec.option_schemas import load_option_schemas
@@ -227,6 +228,7 @@ async def _run_leader(
         for name, task in list_image_tasks(images, subsystems, leadership.has_standbys):
             tasks.supervise(name, task)
         tasks.supervise("record the nodes' resource usage", usage_recorder.run)
+        tasks.supervise("record the usage of tenants", partial(record_tenant_usage_forever, subsystems.deps))
         tasks.supervise("measure the event loop lag", subsystems.deps.loop_lag.run)
         tasks.supervise("release memory", partial(trim_memory_forever, store))
         if leadership.has_standbys:

@@ -21,7 +21,7 @@ from fairlead_controller.plan.status.application_concerns import build_summary_r
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.ports import Instructions, Sessions
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
-from fairlead_wire.protocol.applications import ApplicationReport, PodPort, PodSockets, SummaryRequest
+from fairlead_wire.protocol.applications import ApplicationReport, PodPort, PodSockets, SummaryRequest, TenantNamespaces
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
@@ -99,7 +99,8 @@ class ApplicationMonitor:
         watch = self._watches[cluster.name]
         async with watch.lock:
             try:
-                report = await self._read_report(cluster, watch, replace(build_summary_request(cluster), focus=focus))
+                request = replace(build_summary_request(cluster), focus=focus, tenants=_list_tenants(cluster))
+                report = await self._read_report(cluster, watch, request)
             except FairleadError as error:
                 watch.record(replace(watch.status, failures=watch.status.failures + 1, error=error.message))
                 raise
@@ -177,6 +178,13 @@ def _compute_interval(status: ApplicationStatus) -> float:
     return max(
         INTERVAL_SECONDS if is_settled else UNSETTLED_INTERVAL_SECONDS, report.total_objects / OBJECTS_PER_SECOND
     )
+
+
+def _list_tenants(cluster: Cluster) -> tuple[TenantNamespaces, ...]:
+    namespaces = defaultdict(list)
+    for namespace, name in cluster.spec.spec.tenant_namespaces.items():
+        namespaces[name].append(namespace)
+    return tuple(TenantNamespaces(name, tuple(owned)) for name, owned in namespaces.items())
 
 
 def _read_members(repositories: Repositories, cluster: str) -> tuple[list[Node], list[Node]]:

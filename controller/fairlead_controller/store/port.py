@@ -30,6 +30,7 @@ from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
 from fairlead_controller.model.security.fleet_ca import CaHolder, FleetCaRotation
 from fairlead_controller.model.security.issued_kubeconfig import IssuedKubeconfig
 from fairlead_controller.model.security.sso import SsoSettings
+from fairlead_controller.model.tenant_usage import DailyUsage, TenantRecord
 from fairlead_controller.model.user import User, WebSession
 from fairlead_wire.images.proxy import ProxySettings
 from fairlead_wire.protocol.assignment import Assignment, Observation
@@ -428,6 +429,29 @@ class KubeconfigRepository(Protocol):
         ...
 
 
+class TenantUsageRepository(Protocol):
+    """Stores the usage histories of tenants. Removing a tenant from its cluster's spec marks its record as deleted."""
+
+    def list_records(self) -> list[TenantRecord]:
+        """Return the records of all tenants, including deleted ones."""
+        ...
+
+    def mark_seen(self, cluster: str, names: Collection[str], at: float) -> dict[str, TenantRecord]:
+        """Store an attempt to sample tenants, and return their records by name. A new tenant gets a record."""
+        ...
+
+    def list_days(self, days: range, tenant_ids: Collection[int]) -> list[DailyUsage]:
+        """Return the stored totals of some tenants on some days."""
+        ...
+
+    def put_days(self, usages: Iterable[DailyUsage]) -> None:
+        """Insert or replace totals."""
+
+    def prune(self, first_day: int) -> int:
+        """Delete the totals before a day and the tenants that were deleted before it, and return their number."""
+        ...
+
+
 class AuditRepository(Protocol):
     """Stores the append-only, hash-chained audit log."""
 
@@ -560,6 +584,7 @@ class Repositories(Protocol):
     users: UserRepository
     web_sessions: WebSessionRepository
     kubeconfigs: KubeconfigRepository
+    tenant_usage: TenantUsageRepository
     audit: AuditRepository
     snapshots: SnapshotRepository
     s3_settings: S3SettingsRepository

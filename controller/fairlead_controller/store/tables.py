@@ -481,3 +481,33 @@ class CaHolderRow(Row, table=True):
     name: str = Field(primary_key=True)
     issuer_id: str
     trusted_ids: str
+
+
+class TenantRecordRow(Row, table=True):
+    """The owner of a usage history. The row is kept after the tenant or its cluster is deleted."""
+
+    __tablename__ = "tenant_record"
+    id: int = Field(primary_key=True)
+    cluster: str
+    name: str
+    first_seen_at: float
+    last_seen_at: float
+    is_deleted: bool
+
+
+class TenantUsageRow(Row, table=True):
+    """One tenant's totals on one day. `model.tenant_usage.UsageTotals` has the units."""
+
+    __tablename__ = "tenant_usage"
+    day: int = Field(primary_key=True)
+    tenant_id: int = Field(primary_key=True)
+    counted_until: float
+    requested_seconds: float
+    used_seconds: float
+    storage_seconds: float
+    cpu_requested: float
+    memory_requested: float
+    storage_requested: float
+    cpu_used: float
+    memory_used: float
+    storage_used: float

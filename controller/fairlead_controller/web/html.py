@@ -11,7 +11,16 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from fairlead_controller.plan.catalog import REMOVAL_ORDER
-from fairlead_wire.display import applications, backups, component_counts, fleet_summary, formatting, rolling, security
+from fairlead_wire.display import (
+    applications,
+    backups,
+    component_counts,
+    fleet_summary,
+    formatting,
+    rolling,
+    security,
+    tenants,
+)
 from fairlead_wire.display.log_excerpts import split_excerpt
 
 
@@ -69,6 +78,9 @@ TEMPLATES.filters |= {
     "backup_data": applications.describe_data,
     "backup_age": applications.describe_off_site_backup,
     "security_fields": security.list_security_fields,
+    "quota_share": tenants.format_share,
+    "quota_rows": tenants.list_quota_rows,
+    "usage_cells": tenants.list_usage_cells,
     "quoted": lambda word: shlex.quote(formatting.strip_controls(word)),  # Users paste this into a shell.
 }
 TEMPLATES.globals["components"] = ("agent", *sorted(REMOVAL_ORDER))

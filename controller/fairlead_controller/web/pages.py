@@ -37,6 +37,7 @@ from fairlead_controller.web.html import load_macros
 from fairlead_controller.web.live_fragments import Fragments, LiveFragments
 from fairlead_controller.web.overview import render_overview
 from fairlead_controller.web.pods import PodTable
+from fairlead_controller.web.tenants import render_tenants
 from fairlead_wire.display.controllers import describe_database, get_role_name, supports_standbys
 from fairlead_wire.display.fleet_ca import describe_rotation, is_rotating
 from fairlead_wire.display.fleet_summary import COLUMNS, FleetSummary, matches_query
@@ -44,7 +45,7 @@ from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.protocol.usage import group_disks
-from fairlead_wire.security.identity import Role
+from fairlead_wire.security.identity import Principal, Role
 
 MAX_CACHED_PAGES = 32
 MAX_ROWS = 200
@@ -63,10 +64,13 @@ PATHS = {
     "/clusters/{name}": "cluster",
     "/clusters/{name}/revisions": "revision",
     "/clusters/{name}/pods": "pods",
+    "/tenants": "tenants",
     "/events": "events",
     "/logs": "logs",
 }
 """Maps each URL path to a page name. The page has a template NAME.html and a method `Pages.build_NAME_page`."""
+MEMBER_PAGE = "tenants"
+"""The only page that a tenant's member can open. The RPCs of all other pages deny members."""
 
 
 @dataclass(frozen=True)
@@ -310,6 +314,12 @@ class Pages:
             return {"revision": _CLUSTER.revision(view.name, response.revision, response.difference.split("\n")[2:])}
 
         return Page("ClusterService/GetRevision", request, self._create_fragments(render_fragments))
+
+    def build_tenants_page(self, view: PageRequest) -> Page:
+        """Build the page that lists the tenants, or shows one. Its viewers have the same role and scope."""
+        user = Principal("", view.role, view.clusters)
+        render = partial(render_tenants, self._deps, user, view.get_param("name"), view.get_param("month"))
+        return Page("TenantService/ListTenants", None, self._create_fragments(render))
 
     def build_events_page(self, view: PageRequest) -> Page:
         """Build the page with the filterable event log."""

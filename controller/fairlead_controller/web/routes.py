@@ -26,7 +26,7 @@ from fairlead_controller.web.calls import authorize_as_rpc
 from fairlead_controller.web.containers import follow_log
 from fairlead_controller.web.event_stream import EventStream
 from fairlead_controller.web.html import TEMPLATES
-from fairlead_controller.web.pages import PATHS, PageRequest, Pages
+from fairlead_controller.web.pages import MEMBER_PAGE, PATHS, PageRequest, Pages
 from fairlead_controller.web.security import SecurityMiddleware
 from fairlead_controller.web.sign_in import SessionAuthenticator, get_client_address
 from fairlead_controller.web.sso import START_PATH, SsoSignIn
@@ -70,6 +70,8 @@ class Routes:
     async def _serve_page(self, name: str, request: Request) -> Response:
         """Authenticate and authorize the request, and return the page's HTML."""
         call, view = await self._authenticate_page_request(name, request)
+        if call.principal.tenant and name == PATHS["/"]:
+            return RedirectResponse(f"/{MEMBER_PAGE}", 303)
         page = self._pages.get_page(view)
         async with authorize_as_rpc(self._deps, call, page.method, page.request):
             await page.fragments.cache.get()

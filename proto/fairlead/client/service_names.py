@@ -24,6 +24,7 @@ SERVICES = {
     "notifications": "notifications/NotificationService",
     "backups": "backups/BackupService",
     "kubeconfigs": "kubeconfigs/KubeconfigService",
+    "tenants": "tenants/TenantService",
     "people": "people/PeopleService",
     "sso": "sso/SsoService",
     "audit": "audit/AuditService",

@@ -6,10 +6,10 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from fairlead.api.v1 import applications_pb2
 from fairlead_wire.applications.wording import describe_cause
-from fairlead_wire.protocol.applications import ApplicationReport, AppState
+from fairlead_wire.protocol.applications import ApplicationReport, AppState, TenantReport
 
 
-def build_summary_message(report: ApplicationReport) -> applications_pb2.ApplicationSummary:
+def build_summary_message(report: ApplicationReport | TenantReport) -> applications_pb2.ApplicationSummary:
     """Return the API message of a report."""
     sites = (
         applications_pb2.Site(

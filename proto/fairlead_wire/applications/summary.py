@@ -10,6 +10,7 @@ from fairlead_wire.applications.certificates import list_covering_names
 from fairlead_wire.applications.objects import ClusterObjects, WorkloadKey
 from fairlead_wire.applications.pod_diagnosis import FAILURE_SECONDS
 from fairlead_wire.applications.sites import SiteAssessor
+from fairlead_wire.applications.tenants import hide_nodes, split_objects
 from fairlead_wire.applications.workloads import assess_workloads
 from fairlead_wire.protocol.applications import (
     ANY_HOST,
@@ -18,10 +19,13 @@ from fairlead_wire.protocol.applications import (
     AppState,
     Diagnosis,
     SummaryRequest,
+    TenantReport,
     list_unexplained_workloads,
 )
 
 MAX_REPORTS = 100
+MAX_TENANT_REPORTS = 2000
+"""The sites, and also the workloads, that the tenants share equally, so that no tenant can displace another's."""
 MAX_TARGETS = 5000
 
 
@@ -51,7 +55,24 @@ def summarize_applications(objects: ClusterObjects, request: SummaryRequest, now
         degraded_sites=sum(site.state is AppState.DEGRADED for site in sites),
         unexplained_workloads=len(list_unexplained_workloads(unready, sites)),
         pending_load_balancers=len(load_balancers),
+        tenants=tuple(_summarize_tenants(objects, request, now)) if request.tenants else (),
     )
+
+
+def _summarize_tenants(objects: ClusterObjects, request: SummaryRequest, now: float) -> Iterator[TenantReport]:
+    limit = max(MAX_TENANT_REPORTS // len(request.tenants), 1)
+    whole = replace(request, focus="", tenants=())
+    for name, own_objects in split_objects(objects, request.tenants).items():
+        report = summarize_applications(own_objects, whole, now)
+        yield TenantReport(
+            name,
+            tuple(map(hide_nodes, report.sites[:limit])),
+            tuple(map(hide_nodes, report.workloads[:limit])),
+            report.total_sites,
+            report.failing_sites,
+            report.total_workloads,
+            report.total_unready_workloads,
+        )
 
 
 def _select_worst(reports: Iterable[AppReport]) -> tuple[AppReport, ...]:

@@ -36,6 +36,14 @@ class PodSockets:
 
 
 @dataclass(frozen=True)
+class TenantNamespaces:
+    """A tenant that gets its own report."""
+
+    name: str
+    namespaces: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class SummaryRequest:
     """What the controller knows about a cluster, and the cluster's objects do not show."""
 
@@ -47,6 +55,7 @@ class SummaryRequest:
     middlewares: tuple[str, ...] = ()
     sockets: tuple[PodSockets, ...] = ()
     focus: str = ""
+    tenants: tuple[TenantNamespaces, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -95,6 +104,19 @@ class PodPort:
 
 
 @dataclass(frozen=True)
+class TenantReport:
+    """The applications of one tenant, computed only from its own objects."""
+
+    name: str
+    sites: tuple[AppReport, ...] = ()
+    workloads: tuple[AppReport, ...] = ()
+    total_sites: int = 0
+    failing_sites: int = 0
+    total_workloads: int = 0
+    total_unready_workloads: int = 0
+
+
+@dataclass(frozen=True)
 class ApplicationReport:
     """A cluster's applications. Each list has a limit, and starts with the worst state."""
 
@@ -113,6 +135,7 @@ class ApplicationReport:
     degraded_sites: int = 0
     unexplained_workloads: int = 0
     pending_load_balancers: int = 0
+    tenants: tuple[TenantReport, ...] = ()
 
 
 def list_unexplained_workloads(workloads: Iterable[AppReport], sites: Iterable[AppReport]) -> list[AppReport]:

@@ -43,6 +43,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "RegistryService.DeleteRegistry": {"name": "registries/docker.io"},
     "RollbackService.UndoRollout": {"cluster": CLUSTER},
     "SnapshotService.ListSnapshots": {"cluster": CLUSTER},
+    "TenantService.GetTenantUsage": {"cluster": CLUSTER},
     "TokenService.CreateToken": {"cluster": CLUSTER},
     "TokenService.RevokeToken": {"name": "tokens/1"},
     "WebService.CreateWebSession": {"role": "viewer"},

@@ -104,3 +104,13 @@ async def test_requested_deprecated_apis_come_from_the_metrics(lister, apiserver
     apiserver.answers["/metrics"] = (403, '{"message": "forbidden"}')
     with pytest.raises(HostFailure):
         await lister.list_deprecated_apis()
+
+
+async def test_pod_metrics_have_only_the_namespace_and_the_usage(lister, apiserver):
+    usage = {"cpu": "5n", "memory": "1Ki"}
+    item = {"metadata": {"name": "web", "namespace": "shop"}, "containers": [{"name": "nginx", "usage": usage}]}
+    apiserver.answers["/apis/metrics.k8s.io/v1beta1/pods"] = (200, json.dumps({"items": [item], "metadata": {}}))
+
+    page = await lister.list_page(ListObjects(resource="podmetrics"))
+
+    assert json.loads(page.items) == [{"metadata": {"namespace": "shop"}, "containers": [{"usage": usage}]}]

@@ -6,14 +6,15 @@ Agents do not listen on a port, so the controller exports their metrics too.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from importlib.metadata import version
 
 from prometheus_client import CollectorRegistry, Metric, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2
+from fairlead.api.v1 import clusters_pb2, concerns_pb2, nodes_pb2, tenants_pb2
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.controller_metrics import (
@@ -24,6 +25,7 @@ from fairlead_controller.api.views.controller_metrics import (
 )
 from fairlead_controller.api.views.credentials import collect_credential_metrics, load_credentials
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
+from fairlead_controller.api.views.tenants import build_tenant, read_tenants
 from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, NodeState
@@ -39,6 +41,7 @@ from fairlead_wire.display.component_counts import split_counts
 from fairlead_wire.display.fleet_summary import FleetSummary, get_cluster_state, get_node_health
 from fairlead_wire.display.formatting import format_enum_value, get_short_name, to_epoch_seconds
 from fairlead_wire.display.rolling import get_rolling_state, get_running_phase, is_rolling
+from fairlead_wire.display.tenants import RESOURCES, get_amount
 from fairlead_wire.protocol.usage import Usage
 
 Samples = Iterable[tuple[Iterable[str], float]]
@@ -65,7 +68,9 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
     visible = {get_short_name(cluster.name) for cluster in survey.clusters}
     clusters = await deps.store.read(lambda repositories: repositories.clusters.all())
     volumes = {item.name: await load_volume_status(deps, item) for item in clusters if item.name in visible}
-    registry.register(_StaticCollector(collect_fleet_metrics(survey, usages, volumes)))
+    specs = await deps.store.read(partial(read_tenants, user=get_caller()))
+    tenants = [build_tenant(deps, scope, spec) for scope, spec in specs.items()]
+    registry.register(_StaticCollector(collect_fleet_metrics(survey, usages, volumes, tenants)))
     if not get_caller().clusters:
         families = collect_controller_metrics(
             await deps.get_disk_usage(),
@@ -95,9 +100,12 @@ def _build_metric_family(name: str, help_text: str, labels: str, samples: Sample
 
 
 def collect_fleet_metrics(
-    survey: FleetSummary, usages: Mapping[str, Usage], volumes: Mapping[str, VolumeStatus]
+    survey: FleetSummary,
+    usages: Mapping[str, Usage],
+    volumes: Mapping[str, VolumeStatus],
+    tenants: Sequence[tenants_pb2.Tenant] = (),
 ) -> Iterator[Metric]:
-    """Yield the metrics of clusters, nodes and volumes."""
+    """Yield the metrics of clusters, nodes, volumes and tenants."""
     yield from _collect_cluster_metrics(survey)
     yield from _collect_backup_metrics(survey)
     yield from _collect_rolling_metrics(survey)
@@ -105,6 +113,7 @@ def collect_fleet_metrics(
     yield from _collect_node_metrics(survey, usages)
     yield from _collect_volume_metrics(volumes)
     yield from _collect_volume_usage_metrics(volumes)
+    yield from _collect_tenant_metrics(tenants)
 
 
 def collect_controller_metrics(
@@ -356,6 +365,24 @@ def _collect_volume_usage_metrics(statuses: Mapping[str, VolumeStatus]) -> Itera
             for state in UsageState
         ),
     )
+
+
+_TENANT_METRICS = {
+    "quota": "A tenant's quota for a resource: cpu in cores, pods, and memory, storage and images in bytes.",
+    "requested": "Amount that counts against a tenant's quota. For memory, the pods' limits. Absent if unknown.",
+    "used": "Measured amount of a resource that a tenant uses. Absent if unknown.",
+}
+
+
+def _collect_tenant_metrics(tenants: Sequence[tenants_pb2.Tenant]) -> Iterator[Metric]:
+    for field, help_text in _TENANT_METRICS.items():
+        amounts = (
+            ((get_short_name(tenant.cluster), tenant.name, resource), amount)
+            for tenant in tenants
+            for resource in RESOURCES
+            if (amount := get_amount(getattr(tenant, resource), field)) is not None
+        )
+        yield _build_metric_family(f"tenant_{field}", help_text, "cluster tenant resource", amounts)
 
 
 def _format_severity(concern: concerns_pb2.Concern) -> str:

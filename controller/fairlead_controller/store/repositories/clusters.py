@@ -17,6 +17,7 @@ from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.store.port import Revision, RevisionSummary
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.repositories.revision_files import RevisionFiles
+from fairlead_controller.store.repositories.tenant_usage import SqlTenantUsage
 from fairlead_controller.store.repositories.volume_operations import SqlVolumeOperations
 from fairlead_controller.store.tables import ClaimRow, ClusterRow, RevisionRow, VolumeOperationRow
 from fairlead_wire.errors import Missing, Refused
@@ -94,6 +95,7 @@ class SqlClusters(Repository):
             image_pins_json=to_canonical_json(image_pins or {}),
         )
         self._files.write(revision_row, files)
+        SqlTenantUsage(self._session).mark_others_deleted(spec.name, spec.spec.tenants)
         return self._rows_to_cluster(row, revision_row)
 
     def list_revisions(self, name: str) -> list[RevisionSummary]:
@@ -163,6 +165,7 @@ class SqlClusters(Repository):
         self._session.exec(delete(VolumeOperationRow).where(col(VolumeOperationRow.cluster) == name))
         self._session.exec(delete(RevisionRow).where(col(RevisionRow.cluster) == name))
         self._files.remove_unused_parts(name)
+        SqlTenantUsage(self._session).mark_others_deleted(name, ())
         self._session.exec(delete(ClusterRow).where(col(ClusterRow.name) == name))
 
     def _rows_to_cluster(self, row: ClusterRow, revision_row: RevisionRow) -> Cluster:

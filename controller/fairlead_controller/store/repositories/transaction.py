@@ -29,6 +29,7 @@ from fairlead_controller.store.repositories.revision_files import RevisionFiles
 from fairlead_controller.store.repositories.s3_settings import SqlS3Settings
 from fairlead_controller.store.repositories.snapshots import SqlSnapshots
 from fairlead_controller.store.repositories.sso_settings import SqlSsoSettings
+from fairlead_controller.store.repositories.tenant_usage import SqlTenantUsage
 from fairlead_controller.store.repositories.tokens import SqlTokens
 from fairlead_controller.store.repositories.users import SqlUsers, SqlWebSessions
 from fairlead_controller.store.repositories.volume_operations import SqlVolumeOperations
@@ -59,6 +60,7 @@ class SqlRepositories:
         self.users: port.UserRepository = SqlUsers(session)
         self.web_sessions: port.WebSessionRepository = SqlWebSessions(session)
         self.kubeconfigs: port.KubeconfigRepository = SqlKubeconfigs(session)
+        self.tenant_usage: port.TenantUsageRepository = SqlTenantUsage(session)
         self.audit: port.AuditRepository = SqlAudit(session, cipher)
         self.snapshots: port.SnapshotRepository = SqlSnapshots(session)
         self.s3_settings: port.S3SettingsRepository = SqlS3Settings(session, cipher)

@@ -24,29 +24,33 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$fairlead/agent/v1/applications.proto\x12\x11\x66\x61irlead.agent.v1\"@\n\nPodSockets\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\r\n\x05ports\x18\x02 \x03(\x05\x12\x16\n\x0eloopback_ports\x18\x03 \x03(\x05\"\x1e\n\x0eListPodSockets\x12\x0c\n\x04uids\x18\x01 \x03(\t\"<\n\rPodSocketList\x12+\n\x04pods\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\"\xeb\x01\n\x15SummarizeApplications\x12\x14\n\x0cknows_addons\x18\x01 \x01(\x08\x12\x13\n\x0bhas_ingress\x18\x02 \x01(\x08\x12\x19\n\x11has_load_balancer\x18\x03 \x01(\x08\x12\x19\n\x11\x65nforces_policies\x18\x04 \x01(\x08\x12\x1d\n\x15\x61llows_external_names\x18\x05 \x01(\x08\x12\x13\n\x0bmiddlewares\x18\x06 \x03(\t\x12.\n\x07sockets\x18\x07 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\x12\r\n\x05\x66ocus\x18\x08 \x01(\t\"t\n\tDiagnosis\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\r\n\x05\x66\x61\x63ts\x18\x02 \x03(\t\x12\x0b\n\x03\x66ix\x18\x03 \x01(\t\x12\r\n\x05since\x18\x04 \x01(\x01\x12\x0e\n\x06\x64ue_at\x18\x05 \x01(\x01\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x10\n\x08workload\x18\x07 \x01(\t\"\xdd\x01\n\tAppReport\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.fairlead.agent.v1.AppState\x12\x12\n\nready_pods\x18\x04 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x05 \x01(\x05\x12/\n\tdiagnosis\x18\x06 \x01(\x0b\x32\x1c.fairlead.agent.v1.Diagnosis\x12\x1e\n\x16\x63\x65rtificate_expires_at\x18\x07 \x01(\x01\x12\r\n\x05notes\x18\x08 \x03(\t\"2\n\x07PodPort\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"\x82\x04\n\x11\x41pplicationReport\x12+\n\x05sites\x18\x01 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12/\n\tworkloads\x18\x02 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x34\n\x0eload_balancers\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x13\n\x0btotal_sites\x18\x04 \x01(\x05\x12\x15\n\rfailing_sites\x18\x05 \x01(\x05\x12\x17\n\x0ftotal_workloads\x18\x06 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x07 \x01(\x05\x12\x15\n\rtotal_objects\x18\x08 \x01(\x05\x12+\n\x07targets\x18\t \x03(\x0b\x32\x1a.fairlead.agent.v1.PodPort\x12-\n\x07\x66ocused\x18\n \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x15\n\rsimilar_names\x18\x0b \x03(\t\x12\x12\n\ndown_sites\x18\x0c \x01(\x05\x12\x16\n\x0e\x64\x65graded_sites\x18\r \x01(\x05\x12\x1d\n\x15unexplained_workloads\x18\x0e \x01(\x05\x12\x1e\n\x16pending_load_balancers\x18\x0f \x01(\x05*\x92\x01\n\x08\x41ppState\x12\x19\n\x15\x41PP_STATE_UNSPECIFIED\x10\x00\x12\x10\n\x0c\x41PP_STATE_UP\x10\x01\x12\x16\n\x12\x41PP_STATE_STARTING\x10\x02\x12\x15\n\x11\x41PP_STATE_STOPPED\x10\x03\x12\x16\n\x12\x41PP_STATE_DEGRADED\x10\x04\x12\x12\n\x0e\x41PP_STATE_DOWN\x10\x05\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$fairlead/agent/v1/applications.proto\x12\x11\x66\x61irlead.agent.v1\"@\n\nPodSockets\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\r\n\x05ports\x18\x02 \x03(\x05\x12\x16\n\x0eloopback_ports\x18\x03 \x03(\x05\"\x1e\n\x0eListPodSockets\x12\x0c\n\x04uids\x18\x01 \x03(\t\"<\n\rPodSocketList\x12+\n\x04pods\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\"4\n\x10TenantNamespaces\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nnamespaces\x18\x02 \x03(\t\"\xa1\x02\n\x15SummarizeApplications\x12\x14\n\x0cknows_addons\x18\x01 \x01(\x08\x12\x13\n\x0bhas_ingress\x18\x02 \x01(\x08\x12\x19\n\x11has_load_balancer\x18\x03 \x01(\x08\x12\x19\n\x11\x65nforces_policies\x18\x04 \x01(\x08\x12\x1d\n\x15\x61llows_external_names\x18\x05 \x01(\x08\x12\x13\n\x0bmiddlewares\x18\x06 \x03(\t\x12.\n\x07sockets\x18\x07 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\x12\r\n\x05\x66ocus\x18\x08 \x01(\t\x12\x34\n\x07tenants\x18\t \x03(\x0b\x32#.fairlead.agent.v1.TenantNamespaces\"t\n\tDiagnosis\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\r\n\x05\x66\x61\x63ts\x18\x02 \x03(\t\x12\x0b\n\x03\x66ix\x18\x03 \x01(\t\x12\r\n\x05since\x18\x04 \x01(\x01\x12\x0e\n\x06\x64ue_at\x18\x05 \x01(\x01\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x10\n\x08workload\x18\x07 \x01(\t\"\xdd\x01\n\tAppReport\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.fairlead.agent.v1.AppState\x12\x12\n\nready_pods\x18\x04 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x05 \x01(\x05\x12/\n\tdiagnosis\x18\x06 \x01(\x0b\x32\x1c.fairlead.agent.v1.Diagnosis\x12\x1e\n\x16\x63\x65rtificate_expires_at\x18\x07 \x01(\x01\x12\r\n\x05notes\x18\x08 \x03(\t\"2\n\x07PodPort\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"\xe0\x01\n\x0cTenantReport\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x05sites\x18\x02 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12/\n\tworkloads\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x13\n\x0btotal_sites\x18\x04 \x01(\x05\x12\x15\n\rfailing_sites\x18\x05 \x01(\x05\x12\x17\n\x0ftotal_workloads\x18\x06 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x07 \x01(\x05\"\xb4\x04\n\x11\x41pplicationReport\x12+\n\x05sites\x18\x01 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12/\n\tworkloads\x18\x02 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x34\n\x0eload_balancers\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x13\n\x0btotal_sites\x18\x04 \x01(\x05\x12\x15\n\rfailing_sites\x18\x05 \x01(\x05\x12\x17\n\x0ftotal_workloads\x18\x06 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x07 \x01(\x05\x12\x15\n\rtotal_objects\x18\x08 \x01(\x05\x12+\n\x07targets\x18\t \x03(\x0b\x32\x1a.fairlead.agent.v1.PodPort\x12-\n\x07\x66ocused\x18\n \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x15\n\rsimilar_names\x18\x0b \x03(\t\x12\x12\n\ndown_sites\x18\x0c \x01(\x05\x12\x16\n\x0e\x64\x65graded_sites\x18\r \x01(\x05\x12\x1d\n\x15unexplained_workloads\x18\x0e \x01(\x05\x12\x1e\n\x16pending_load_balancers\x18\x0f \x01(\x05\x12\x30\n\x07tenants\x18\x10 \x03(\x0b\x32\x1f.fairlead.agent.v1.TenantReport*\x92\x01\n\x08\x41ppState\x12\x19\n\x15\x41PP_STATE_UNSPECIFIED\x10\x00\x12\x10\n\x0c\x41PP_STATE_UP\x10\x01\x12\x16\n\x12\x41PP_STATE_STARTING\x10\x02\x12\x15\n\x11\x41PP_STATE_STOPPED\x10\x03\x12\x16\n\x12\x41PP_STATE_DEGRADED\x10\x04\x12\x12\n\x0e\x41PP_STATE_DOWN\x10\x05\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.applications_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_APPSTATE']._serialized_start=1369
-  _globals['_APPSTATE']._serialized_end=1515
+  _globals['_APPSTATE']._serialized_start=1754
+  _globals['_APPSTATE']._serialized_end=1900
   _globals['_PODSOCKETS']._serialized_start=59
   _globals['_PODSOCKETS']._serialized_end=123
   _globals['_LISTPODSOCKETS']._serialized_start=125
   _globals['_LISTPODSOCKETS']._serialized_end=155
   _globals['_PODSOCKETLIST']._serialized_start=157
   _globals['_PODSOCKETLIST']._serialized_end=217
-  _globals['_SUMMARIZEAPPLICATIONS']._serialized_start=220
-  _globals['_SUMMARIZEAPPLICATIONS']._serialized_end=455
-  _globals['_DIAGNOSIS']._serialized_start=457
-  _globals['_DIAGNOSIS']._serialized_end=573
-  _globals['_APPREPORT']._serialized_start=576
-  _globals['_APPREPORT']._serialized_end=797
-  _globals['_PODPORT']._serialized_start=799
-  _globals['_PODPORT']._serialized_end=849
-  _globals['_APPLICATIONREPORT']._serialized_start=852
-  _globals['_APPLICATIONREPORT']._serialized_end=1366
+  _globals['_TENANTNAMESPACES']._serialized_start=219
+  _globals['_TENANTNAMESPACES']._serialized_end=271
+  _globals['_SUMMARIZEAPPLICATIONS']._serialized_start=274
+  _globals['_SUMMARIZEAPPLICATIONS']._serialized_end=563
+  _globals['_DIAGNOSIS']._serialized_start=565
+  _globals['_DIAGNOSIS']._serialized_end=681
+  _globals['_APPREPORT']._serialized_start=684
+  _globals['_APPREPORT']._serialized_end=905
+  _globals['_PODPORT']._serialized_start=907
+  _globals['_PODPORT']._serialized_end=957
+  _globals['_TENANTREPORT']._serialized_start=960
+  _globals['_TENANTREPORT']._serialized_end=1184
+  _globals['_APPLICATIONREPORT']._serialized_start=1187
+  _globals['_APPLICATIONREPORT']._serialized_end=1751
 # @@protoc_insertion_point(module_scope)

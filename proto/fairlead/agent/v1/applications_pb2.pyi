@@ -138,6 +138,34 @@ class PodSocketList(_message.Message):
 Global___PodSocketList: _TypeAlias = PodSocketList  # noqa: Y015
 
 @_typing.final
+class TenantNamespaces(_message.Message):
+    """A tenant that gets its own report."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    NAMESPACES_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name of the tenant."""
+    @_builtins.property
+    def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The namespaces that the tenant owns."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        namespaces: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "namespaces", b"namespaces"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TenantNamespaces: _TypeAlias = TenantNamespaces  # noqa: Y015
+
+@_typing.final
 class SummarizeApplications(_message.Message):
     """Reads the cluster's workloads and routes, and diagnoses those that do not work."""
 
@@ -151,6 +179,7 @@ class SummarizeApplications(_message.Message):
     MIDDLEWARES_FIELD_NUMBER: _builtins.int
     SOCKETS_FIELD_NUMBER: _builtins.int
     FOCUS_FIELD_NUMBER: _builtins.int
+    TENANTS_FIELD_NUMBER: _builtins.int
     knows_addons: _builtins.bool
     """Whether the fields about add-ons are set. If not, the checks that need them are skipped."""
     has_ingress: _builtins.bool
@@ -171,6 +200,10 @@ class SummarizeApplications(_message.Message):
     def sockets(self) -> _containers.RepeatedCompositeFieldContainer[Global___PodSockets]:
         """The pods that do not listen on a port that a Service sends requests to."""
 
+    @_builtins.property
+    def tenants(self) -> _containers.RepeatedCompositeFieldContainer[Global___TenantNamespaces]:
+        """The cluster's tenants."""
+
     def __init__(
         self,
         *,
@@ -182,10 +215,11 @@ class SummarizeApplications(_message.Message):
         middlewares: _abc.Iterable[_builtins.str] | None = ...,
         sockets: _abc.Iterable[Global___PodSockets] | None = ...,
         focus: _builtins.str = ...,
+        tenants: _abc.Iterable[Global___TenantNamespaces] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allows_external_names", b"allows_external_names", "enforces_policies", b"enforces_policies", "focus", b"focus", "has_ingress", b"has_ingress", "has_load_balancer", b"has_load_balancer", "knows_addons", b"knows_addons", "middlewares", b"middlewares", "sockets", b"sockets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allows_external_names", b"allows_external_names", "enforces_policies", b"enforces_policies", "focus", b"focus", "has_ingress", b"has_ingress", "has_load_balancer", b"has_load_balancer", "knows_addons", b"knows_addons", "middlewares", b"middlewares", "sockets", b"sockets", "tenants", b"tenants"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -324,6 +358,56 @@ class PodPort(_message.Message):
 Global___PodPort: _TypeAlias = PodPort  # noqa: Y015
 
 @_typing.final
+class TenantReport(_message.Message):
+    """The applications of one tenant, computed only from its own objects. Its members can read all of it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    SITES_FIELD_NUMBER: _builtins.int
+    WORKLOADS_FIELD_NUMBER: _builtins.int
+    TOTAL_SITES_FIELD_NUMBER: _builtins.int
+    FAILING_SITES_FIELD_NUMBER: _builtins.int
+    TOTAL_WORKLOADS_FIELD_NUMBER: _builtins.int
+    TOTAL_UNREADY_WORKLOADS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name of the tenant."""
+    total_sites: _builtins.int
+    """The number of sites."""
+    failing_sites: _builtins.int
+    """The number of sites that are degraded or down."""
+    total_workloads: _builtins.int
+    """The number of workloads."""
+    total_unready_workloads: _builtins.int
+    """The number of workloads that are starting, degraded or down."""
+    @_builtins.property
+    def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___AppReport]:
+        """The sites."""
+
+    @_builtins.property
+    def workloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___AppReport]:
+        """The workloads that are starting, degraded or down."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        sites: _abc.Iterable[Global___AppReport] | None = ...,
+        workloads: _abc.Iterable[Global___AppReport] | None = ...,
+        total_sites: _builtins.int = ...,
+        failing_sites: _builtins.int = ...,
+        total_workloads: _builtins.int = ...,
+        total_unready_workloads: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failing_sites", b"failing_sites", "name", b"name", "sites", b"sites", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "workloads", b"workloads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TenantReport: _TypeAlias = TenantReport  # noqa: Y015
+
+@_typing.final
 class ApplicationReport(_message.Message):
     """The result of `SummarizeApplications`. Each list has a limit, and starts with the worst state."""
 
@@ -344,6 +428,7 @@ class ApplicationReport(_message.Message):
     DEGRADED_SITES_FIELD_NUMBER: _builtins.int
     UNEXPLAINED_WORKLOADS_FIELD_NUMBER: _builtins.int
     PENDING_LOAD_BALANCERS_FIELD_NUMBER: _builtins.int
+    TENANTS_FIELD_NUMBER: _builtins.int
     total_sites: _builtins.int
     """The number of sites."""
     failing_sites: _builtins.int
@@ -386,6 +471,10 @@ class ApplicationReport(_message.Message):
     def similar_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names that are similar to the focus, if nothing matches it."""
 
+    @_builtins.property
+    def tenants(self) -> _containers.RepeatedCompositeFieldContainer[Global___TenantReport]:
+        """One report for each tenant in the request. Agents up to 0.4.0 return none."""
+
     def __init__(
         self,
         *,
@@ -404,10 +493,11 @@ class ApplicationReport(_message.Message):
         degraded_sites: _builtins.int = ...,
         unexplained_workloads: _builtins.int = ...,
         pending_load_balancers: _builtins.int = ...,
+        tenants: _abc.Iterable[Global___TenantReport] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["degraded_sites", b"degraded_sites", "down_sites", b"down_sites", "failing_sites", b"failing_sites", "focused", b"focused", "load_balancers", b"load_balancers", "pending_load_balancers", b"pending_load_balancers", "similar_names", b"similar_names", "sites", b"sites", "targets", b"targets", "total_objects", b"total_objects", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "unexplained_workloads", b"unexplained_workloads", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["degraded_sites", b"degraded_sites", "down_sites", b"down_sites", "failing_sites", b"failing_sites", "focused", b"focused", "load_balancers", b"load_balancers", "pending_load_balancers", b"pending_load_balancers", "similar_names", b"similar_names", "sites", b"sites", "targets", b"targets", "tenants", b"tenants", "total_objects", b"total_objects", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "unexplained_workloads", b"unexplained_workloads", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,113 @@
+"""Computes each tenant's sample from a cluster's ResourceQuotas, pod metrics and measured volumes. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from decimal import Decimal
+from typing import Any, NamedTuple
+
+from fairlead_controller.model.backups.volumes import VolumeInventory
+from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.tenant_usage import Amounts, TenantSample
+from fairlead_controller.model.volume_usage import UsageState
+from fairlead_controller.plan.quantities import QUANTITY_PATTERN, parse_quantity
+from fairlead_controller.plan.status.volume_usage import attribute_usage
+
+QUOTA_NAME = "tenant"
+_MAX_QUANTITY = Decimal(2**63)
+
+
+class Reading(NamedTuple):
+    """The amounts of a ResourceQuota or a pod."""
+
+    namespace: str
+    amounts: Amounts
+    pods: int = 0
+
+
+def read_quota(quota: Mapping[str, Any]) -> Reading | None:
+    """Return the use of a tenant's ResourceQuota, or None for another quota or one without a status."""
+    used = quota.get("status", {}).get("used")
+    if quota["metadata"]["name"] != QUOTA_NAME or not used:
+        return None
+    amounts = Amounts(*(to_number(used.get(key)) for key in ("requests.cpu", "limits.memory", "requests.storage")))
+    return Reading(quota["metadata"]["namespace"], amounts, int(to_number(used.get("pods"))))
+
+
+def read_pod_metrics(pod: Mapping[str, Any]) -> Reading:
+    """Return the CPU and memory that a pod's containers use."""
+    usages = [container.get("usage", {}) for container in pod.get("containers") or ()]
+    cpu, memory = (sum(to_number(usage.get(key)) for usage in usages) for key in ("cpu", "memory"))
+    return Reading(pod["metadata"]["namespace"], Amounts(cpu, memory))
+
+
+def to_number(quantity: object) -> float:
+    """Return the value of a Kubernetes quantity, or 0 if it is missing or invalid."""
+    if not re.fullmatch(QUANTITY_PATTERN, text := str(quantity)):
+        return 0.0
+    try:
+        return float(min(parse_quantity(text), _MAX_QUANTITY))
+    except ArithmeticError:  # the exponent is too large
+        return float(_MAX_QUANTITY)
+
+
+def build_samples(
+    spec: ClusterConfig, quotas: Sequence[Reading], pods: Sequence[Reading], inventory: VolumeInventory, at: float
+) -> dict[str, TenantSample]:
+    """Return a sample by tenant name. A list that could not be read is empty.
+
+    A cluster always runs system pods, so metrics-server has no data yet if it returns no pod at all.
+    """
+    owners = spec.tenant_namespaces
+    quotas_by_tenant = _group_by_tenant(quotas, owners)
+    pods_by_tenant = _group_by_tenant(pods, owners)
+    sizes = _list_volume_sizes(inventory, owners)
+    samples = {}
+    for name, tenant in spec.tenants.items():
+        own_quotas = quotas_by_tenant[name]
+        is_complete = len(own_quotas) == 1 + len(tenant.namespaces)
+        requested = _sum_amounts(own_quotas) if is_complete else None
+        samples[name] = TenantSample(
+            at,
+            requested,
+            sum(quota.pods for quota in own_quotas) if is_complete else None,
+            _sum_amounts(pods_by_tenant[name]) if pods else None,
+            _sum_sizes(sizes[name], requested),
+        )
+    return samples
+
+
+def _group_by_tenant(readings: Iterable[Reading], owners: Mapping[str, str]) -> defaultdict[str, list[Reading]]:
+    groups = defaultdict(list)
+    for reading in readings:
+        groups[owners.get(reading.namespace, "")].append(reading)
+    return groups
+
+
+def _sum_amounts(readings: Iterable[Reading]) -> Amounts:
+    return Amounts(*map(sum, zip(*(reading.amounts for reading in readings), strict=True)))
+
+
+def _list_volume_sizes(inventory: VolumeInventory, owners: Mapping[str, str]) -> defaultdict[str, list[int | None]]:
+    """Return the size of each bound volume by tenant name. A volume that was not completely measured has None."""
+    measured = {
+        item.claim: item.directory.used_bytes
+        for items in attribute_usage(inventory).values()
+        for item in items
+        if item.state is UsageState.BOUND and not item.directory.is_partial
+    }
+    sizes = defaultdict(list)
+    for claim in {item.claim for item in inventory.volumes} | {item.claim for item in inventory.unsupported}:
+        sizes[owners.get(claim.partition("/")[0], "")].append(measured.get(claim))
+    return sizes
+
+
+def _sum_sizes(sizes: Sequence[int | None], requested: Amounts | None) -> float | None:
+    """Return a tenant's used storage. The listing of the volumes can be outdated, so the quota must confirm it."""
+    if requested is None:
+        return None
+    if not requested.storage:
+        return 0.0
+    return float(sum(filter(None, sizes))) if sizes and None not in sizes else None

@@ -1,0 +1,58 @@
+"""Renders the tenants page: the list of tenants, or one tenant with its applications and a month's usage."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from fairlead.api.v1 import clusters_pb2
+from fairlead.api.v1 import tenants_pb2 as pb
+from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.views import tenants
+from fairlead_controller.model.tenant_usage import Month
+from fairlead_controller.store.port import Repositories
+from fairlead_controller.web.charts import build_tenant_charts
+from fairlead_controller.web.html import load_macros
+from fairlead_controller.web.live_fragments import Fragments
+from fairlead_wire.display.tenants import RESOURCES, USAGE_COLUMNS, USAGE_LEGEND
+from fairlead_wire.security.identity import Principal, TenantScope, parse_tenant_scope
+
+_MACROS, _OVERVIEW = map(load_macros, ("tenants", "overview"))
+
+
+async def render_tenants(deps: ApiDependencies, user: Principal, name: str, month_text: str) -> Fragments:
+    """Render the tenant with the name CLUSTER/TENANT. Without a name, render a member's tenant, or else the list."""
+    found = await deps.store.read(partial(tenants.read_tenants, user=user))
+    if not name and user.tenant is None:
+        items = [tenants.build_tenant(deps, scope, spec) for scope, spec in found.items()]
+        return {"tenants": _MACROS.tenants(items, RESOURCES)}
+    scope = parse_tenant_scope(name) if name else user.tenant
+    if scope is None or scope not in found:
+        raise tenants.build_missing_error()
+    now = deps.clock.now()
+    month = tenants.parse_month(month_text, now)
+    tenant = tenants.build_tenant(deps, scope, found[scope], with_applications=True)
+    usage = await deps.store.read(partial(_read_usage, user=user, scope=scope, month=month))
+    summary = tenant.applications
+    cluster = clusters_pb2.Cluster(name=tenant.cluster, applications=summary)
+    unknown = [cluster] if summary.error else []
+    charts = build_tenant_charts(tenant, usage.days, month) if usage else ()
+    following = month.shift(1) if month < Month.containing(now) else None
+    return {
+        "head": _MACROS.head(tenant),
+        "sites": _OVERVIEW.sites([cluster], unknown, [(cluster, site) for site in summary.sites], now),
+        "workloads": _OVERVIEW.workloads(
+            [cluster], unknown, [(cluster, item) for item in summary.unready_workloads], False
+        ),
+        "quota": _MACROS.quota(tenant),
+        "usage": _MACROS.usage(str(scope), month, following, usage, charts, USAGE_COLUMNS, USAGE_LEGEND),
+    }
+
+
+def _read_usage(repositories: Repositories, user: Principal, scope: TenantScope, month: Month) -> pb.TenantUsage | None:
+    """Return a month's usage of the tenant that has this name now."""
+    records = [
+        record
+        for record in tenants.read_records(repositories, user, scope.cluster, scope.name)
+        if not record.is_deleted and tenants.list_recorded_days(record, month)
+    ]
+    return next(iter(tenants.read_usages(repositories, records, month, with_days=True)), None)

@@ -1,0 +1,272 @@
+"""The quotas and usage of tenants, and what a member sees in `status` and on the dashboard."""
+
+from __future__ import annotations
+
+import asyncio
+import csv
+import json
+import re
+from contextlib import closing, contextmanager
+from dataclasses import replace
+from http.client import HTTPConnection
+
+import pytest
+
+from fairlead.api.v1 import tenants_pb2
+from fairlead_cli import contexts
+from fairlead_cli.render.tenants import format_usage_csv, list_usage_records
+from fairlead_controller.model.tenant_usage import DAY_SECONDS, Month
+from fairlead_controller.process.tenant_usage_recorder import record_tenant_usage
+from fairlead_controller.web.pages import MEMBER_PAGE, PATHS
+from fairlead_testing.applications.agent import run_application_agent
+from fairlead_testing.applications.api import FakeKubernetes
+from fairlead_testing.applications.objects import HOST, build_ingress, build_node, build_site, build_workload
+from fairlead_testing.applications.pods import build_pod, build_unscheduled_pod, crashing, mark_unready
+from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
+from fairlead_testing.controller.cluster_client import SPEC
+from fairlead_wire.security.identity import Role
+
+SHOP = "    shop: {cpu: 4, domains: [example.com], namespaces: {staging: {}}}\n"
+NEIGHBOR = "    shop-rival: {}\n"
+FOREIGN_TEXTS = re.compile("rival|lab-1|17")
+
+
+def build_quota(namespace, cpu, name="tenant"):
+    used = {"requests.cpu": cpu, "limits.memory": "1Gi", "requests.storage": "5Gi", "pods": "2"}
+    return {"metadata": {"name": name, "namespace": namespace}, "status": {"used": used}}
+
+
+def build_metrics(namespace, cpu):
+    return {"metadata": {"namespace": namespace}, "containers": [{"usage": {"cpu": cpu, "memory": "256Mi"}}] * 2}
+
+
+class Lab:
+    """The cluster "lab" with two tenants, and the context "member" for the tenant "shop"."""
+
+    def __init__(self, beside, fairlead, path):
+        self.beside = beside
+        self.fairlead = fairlead
+        self.path = path
+        self.kubernetes = FakeKubernetes(build_site())
+        self.agent = beside.do(beside.keep(run_application_agent(beside.server, "lab-1", self.kubernetes)))
+        self.apply(SHOP + NEIGHBOR)
+        quotas = (("shop", "1"), ("shop-staging", "500m"), ("shop-rival", "2"), ("shop", "9", "other"))
+        self.agent.objects["resourcequotas"] = [build_quota(*quota) for quota in quotas]
+        self.agent.objects["podmetrics"] = [build_metrics("shop", "250000000n"), build_metrics("shop-rival", "1")]
+        self.add_context("member", Role.TENANT_READ_ONLY, "lab/shop")
+        self.month = Month.containing(beside.server.clock.now())
+        self.start = self.month.days[1] * DAY_SECONDS - 1800
+
+    def apply(self, tenants):
+        self.path.write_text(f"{SPEC}  tenants:\n{tenants}")
+        result = self.fairlead("apply", "-f", str(self.path), "-y")
+        assert result.code == 0, result
+
+    def add_context(self, name, role, scope):
+        user = self.beside.server.authority.issue_user(name, role, clusters=(scope,))
+        contexts.save(replace(contexts.find("test"), name=name, certificate=user.chain.decode(), key=user.key.decode()))
+
+    def sample(self, *minutes):
+        """Run the recorder at these minutes after `start`, which is half an hour before a midnight."""
+        deps = self.beside.server.deps
+        for minute in minutes:
+            clock = replace(deps.clock, now=lambda minute=minute: self.start + minute * 60.0)
+            self.beside.do(record_tenant_usage(replace(deps, clock=clock)))
+
+    def deploy(self, *changes):
+        self.kubernetes.objects = build_site(*changes)
+        [cluster] = self.beside.store(lambda stored: stored.clusters.all())
+        self.beside.do(self.beside.server.deps.applications.refresh(cluster))
+
+    def run(self, command, context="test"):
+        return self.fairlead("--context", context, *command.split())
+
+    def read(self, command, context="test"):
+        result = self.run(f"{command} -o json", context)
+        assert result.code == 0, result
+        return json.loads(result.out)
+
+
+@pytest.fixture
+def lab(beside, fairlead, spec):
+    return Lab(beside, fairlead, spec)
+
+
+def test_ls_and_the_metrics_show_the_sum_of_a_tenants_namespaces(lab):
+    assert lab.read("tenant ls")[0]["cpu"] == {"quota": 4, "requested": None, "used": None}
+    lab.sample(0)
+
+    shop, _ = lab.read("tenant ls")
+    assert shop["cpu"] == {"quota": 4, "requested": 1.5, "used": 0.5}
+    assert (shop["pods"]["used"], shop["storage"]["used"], shop["images"]["used"]) == (4, None, 0)
+    assert (shop["namespaces"], shop["image_prefix"]) == (["shop", "shop-staging"], "lab.fairlead.internal/shop/")
+    assert "1.5 / 4" in lab.run("tenant ls -o wide").out
+    metrics = lab.run("metrics show").out
+    assert 'fairlead_tenant_used{cluster="lab",resource="cpu",tenant="shop"} 0.5' in metrics
+    assert 'fairlead_tenant_used{cluster="lab",resource="storage"' not in metrics
+
+
+def test_an_hour_of_a_known_load_is_reported_in_each_format(lab):
+    lab.sample(*range(0, 61, 2))
+
+    [usage] = lab.read(f"tenant usage shop --month {lab.month}")
+    assert (usage["cpu_requested_hours"], usage["cpu_used_hours"]) == (1.5, 0.5)
+    assert (usage["memory_requested_gib_hours"], usage["memory_used_gib_hours"]) == (2, 0.5)
+    assert (usage["storage_requested_gib_hours"], usage["storage_used_gib_hours"]) == (10, None)
+    days = csv.DictReader(lab.run("tenant usage shop --daily -o csv").out.splitlines())
+    assert [(day["cpu_requested_hours"], day["storage_used_gib_hours"]) for day in days] == [("0.75", "")] * 2
+    row = lab.run("tenant usage").out.splitlines()[1]
+    assert " ".join(row.split()[3:]) == "1.0 1.50 0.50 2.00 0.50 10.00 ?"
+    assert lab.read(f"tenant usage --month {lab.month.shift(-1)}") == []
+    assert lab.run("tenant usage --month 2027-13").code == 1
+
+
+def test_outages_are_gaps_and_no_time_is_counted_twice(lab):
+    lab.sample(0, 1, 2)
+    lab.beside.server.deps.tenant_samples.clear()  # The controller restarts, with a clock that is behind.
+    lab.sample(1, 2, 3)
+    lab.agent.objects["podmetrics"] = []
+    lab.sample(4, 5, 15, 16)
+    lab.agent.listing_error = "The API server is down."
+    lab.sample(17, 18, 20)
+
+    [usage] = lab.read("tenant usage shop")
+    assert [usage[f"{key}_seconds"] for key in ("period", "requested_covered", "used_covered")] == [1200, 360, 180]
+    assert (usage["cpu_requested_hours"], usage["cpu_used_hours"]) == (0.15, 0.025)
+    assert "0.15 (30%)" in lab.run("tenant usage shop").out
+    assert lab.read("tenant ls")[0]["cpu"]["requested"] is None
+
+
+def test_a_cluster_without_tenants_is_not_read(lab, monkeypatch):
+    lab.sample(0)
+    lab.apply("    {}\n")
+    monkeypatch.setattr(lab.agent, "_list_objects", lambda query: pytest.fail(query.resource))
+
+    lab.sample(1)
+
+    assert lab.beside.server.deps.tenant_samples == {}
+
+
+def test_the_members_of_a_new_tenant_do_not_get_the_history_of_its_name(lab):
+    lab.sample(0, 1, 2)
+    lab.apply(NEIGHBOR)
+    lab.apply(SHOP + NEIGHBOR)
+    lab.add_context("successor", Role.TENANT_ADMIN, "lab/shop")
+    assert lab.read("tenant usage", "successor") == []
+
+    lab.sample(3, 4)
+
+    def list_histories(context):
+        return [(item["deleted"], item["requested_covered_seconds"]) for item in lab.read("tenant usage shop", context)]
+
+    assert list_histories("successor") == [(False, 60)]
+    assert list_histories("test") == [(True, 120), (False, 60)]
+
+
+def test_users_get_only_the_tenants_in_their_scope(lab):
+    lab.sample(0, 1)
+    lab.add_context("outsider", Role.VIEWER, "other")
+
+    assert [item["name"] for item in lab.read("tenant ls", "member")] == ["shop"]
+    assert [item["tenant"] for item in lab.read("tenant usage --cluster lab", "member")] == ["shop"]
+    assert lab.read("tenant ls", "outsider") == lab.read("tenant usage", "outsider") == []
+    for context in ("member", "outsider"):
+        foreign, unknown = (lab.run(f"tenant usage {name}", context) for name in ("shop-rival", "absent"))
+        assert (foreign.code, foreign.err.splitlines()[0]) == (1, unknown.err.splitlines()[0])
+
+
+def test_status_shows_a_member_only_the_tenants_applications(lab):
+    lab.deploy(
+        build_node(is_ready=False),
+        mark_unready(build_pod(), 600),
+        build_workload(key="shop-staging/job"),
+        build_unscheduled_pod("0/17 nodes are available: 17 Insufficient cpu.", app="shop-staging/job"),
+        build_workload(key="shop-rival/web"),
+        build_pod(crashing(), app="shop-rival/web"),
+        build_ingress("shop-rival/web", "rival.example.org"),
+        build_ingress("shop-rival/same-host", path="/rival", service="rival"),
+    )
+
+    [tenant] = lab.read("status", "member")["tenants"]
+
+    summary = tenant["applications"]
+    assert [site["hostname"] for site in summary["sites"]] == [HOST]
+    assert [item["name"] for item in summary["unready_workloads"]] == ["shop-staging/job", "shop/web"]
+    assert (summary["total_sites"], summary["total_workloads"]) == (1, 2)
+    text = lab.run("status", "member").out
+    assert "Insufficient cpu" in text
+    assert not re.search("rival|lab-1", json.dumps(tenant))
+    assert not FOREIGN_TEXTS.search(text)
+    assert lab.run("status other", "member").code == 1
+
+
+def test_no_cell_of_the_csv_is_a_formula():
+    usage = tenants_pb2.TenantUsage(tenant="=1+1", cluster="clusters/@a")
+
+    [row] = csv.DictReader(format_usage_csv(list_usage_records("2027-01", [usage])).splitlines())
+
+    assert (row["tenant"], row["cluster"]) == ("'=1+1", "'@a")
+
+
+class Browser:
+    """An HTTP client that has signed in with a link, and follows no redirect."""
+
+    def __init__(self, link):
+        site, _, code = link.partition("/login#")
+        self._address = site.removeprefix("http://")
+        self._headers = {"Sec-Fetch-Site": "same-origin"}
+        with self._request("POST", "/login", f"code={code}") as response:
+            self._headers["Cookie"] = response.headers["Set-Cookie"].partition(";")[0]
+
+    @contextmanager
+    def _request(self, method, path, body=None):
+        with closing(HTTPConnection(self._address, timeout=40)) as connection:
+            connection.request(method, path, body, self._headers)
+            yield connection.getresponse()
+
+    def get(self, path):
+        """Return the status, and the target of a redirect or else the page."""
+        with self._request("GET", path) as response:
+            return response.status, response.headers["Location"] or response.read().decode()
+
+    def read_stream(self, path):
+        """Return a page's live stream up to its first update, or to its end."""
+        text = ""
+        with self._request("GET", f"/live/0{path}") as response:
+            while not ("</section>" in text and text.endswith("\n\n")) and (line := response.readline()):
+                text += line.decode()
+        return text
+
+
+async def test_a_member_can_open_only_the_tenants_own_page(lab):
+    await asyncio.to_thread(lab.sample, 0, 1)
+    await asyncio.to_thread(lab.deploy)
+    async with run_web_command("test") as admin_link, run_web_command("member") as member_link:
+        admin, member = Browser(admin_link), Browser(member_link)
+        # The admin's requests fill the caches of the pages.
+        for path in ("/tenants", "/tenants?name=lab/shop-rival"):
+            assert "shop-rival" in admin.get(path)[1]
+            assert "rival" not in member.get(path)[1] + member.read_stream(path)
+        assert member.get("/") == (303, "/tenants")
+        _, page = member.get("/tenants")
+        assert re.findall('href="([^"]*)"', re.search("<nav.*</nav>", page, re.DOTALL)[0]) == ["/tenants"]
+        assert HOST in page
+        assert HOST in member.read_stream("/tenants")
+        for path in (path.format(name="lab") for path, name in PATHS.items() if name != MEMBER_PAGE):
+            admin.get(path)
+            assert member.get(path)[0] == (303 if path == "/" else 403), path
+            stream = member.read_stream(path)
+            assert ("event: over" in stream, "<" in stream) == (True, False), path
+        assert member.get("/metrics")[0] == 401
+    assert (await asyncio.to_thread(lab.run, "metrics show", "member")).code == 1
+
+
+@pytest.mark.browser
+@pytest.mark.timeout(400)
+async def test_the_tenants_page_is_usable(lab):
+    await asyncio.to_thread(lab.sample, 29, 31)
+    await asyncio.to_thread(lab.deploy)
+    async with run_web_command("member") as link, open_dashboard(link) as page:
+        assert await page.locator("#usage svg").count() == 6
+        await page.screenshot(path="/tmp/h-use.png", full_page=True)
+        await check_usable(page)
