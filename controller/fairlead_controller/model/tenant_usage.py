@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from fairlead_wire.security.identity import TenantScope
-
 DAY_SECONDS = 86_400
 RETENTION_MONTHS = 25
 MAX_SPAN_SECONDS = 200.0
@@ -61,7 +59,8 @@ class TenantRecord:
     """
 
     id: int
-    scope: TenantScope
+    cluster: str
+    name: str
     first_seen_at: float
     last_seen_at: float
     is_deleted: bool = False

@@ -11,9 +11,11 @@ from dataclasses import replace
 from http.client import HTTPConnection
 
 import pytest
+import typer
 
 from fairlead.api.v1 import tenants_pb2
 from fairlead_cli import contexts
+from fairlead_cli.commands import status
 from fairlead_cli.render.tenants import format_usage_csv, list_usage_records
 from fairlead_controller.model.tenant_usage import DAY_SECONDS, Month
 from fairlead_controller.process.tenant_usage_recorder import record_tenant_usage
@@ -200,6 +202,21 @@ def test_status_shows_a_member_only_the_tenants_applications(lab):
     assert lab.run("status other", "member").code == 1
 
 
+def test_a_member_can_watch_the_status(lab, monkeypatch):
+    reports = []
+
+    def show_twice(report):
+        reports.append(report.without_volatile_fields())
+        if len(reports) == 2:
+            raise typer.Exit
+
+    monkeypatch.setattr(status, "REFRESH_INTERVAL_SECONDS", 0.05)
+    monkeypatch.setattr(status, "_create_status_printer", lambda output: show_twice)
+
+    assert lab.run("status --watch", "member").code == 0
+    assert [[tenant["name"] for tenant in report] for report in reports] == [["shop"]] * 2
+
+
 def test_no_cell_of_the_csv_is_a_formula():
     usage = tenants_pb2.TenantUsage(tenant="=1+1", cluster="clusters/@a")
 
@@ -268,5 +285,4 @@ async def test_the_tenants_page_is_usable(lab):
     await asyncio.to_thread(lab.deploy)
     async with run_web_command("member") as link, open_dashboard(link) as page:
         assert await page.locator("#usage svg").count() == 6
-        await page.screenshot(path="/tmp/h-use.png", full_page=True)
         await check_usable(page)

@@ -51,4 +51,4 @@ async def test_25_whole_months_are_kept_and_a_deleted_tenant_expires_with_its_us
     days = await store.read(lambda stored: stored.tenant_usage.list_days(range(10**6), ids.values()))
     assert days == [DailyUsage(ids["shop"], last_expired + 1, 1.0, TOTALS)]
     records = await store.read(lambda stored: stored.tenant_usage.list_records())
-    assert [(record.scope.name, record.is_deleted) for record in records] == [("shop", True), ("idle", False)]
+    assert [(record.name, record.is_deleted) for record in records] == [("shop", True), ("idle", False)]

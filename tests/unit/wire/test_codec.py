@@ -18,6 +18,8 @@ from fairlead_wire.protocol.applications import (
     PodPort,
     PodSockets,
     SummaryRequest,
+    TenantNamespaces,
+    TenantReport,
 )
 from fairlead_wire.protocol.assignment import CertificateSpec, FileSpec, ObjectSpec, Observation, Question, Removal
 from fairlead_wire.protocol.codec import from_message, to_message
@@ -39,6 +41,8 @@ PAIRS: list[tuple[type[Any], type[Message]]] = [
     (InspectHost, inspection_pb2.InspectHost),
     (Snapshot, snapshots_pb2.Snapshot),
     (SummaryRequest, applications_pb2.SummarizeApplications),
+    (TenantNamespaces, applications_pb2.TenantNamespaces),
+    (TenantReport, applications_pb2.TenantReport),
     (PodSockets, applications_pb2.PodSockets),
     (PodPort, applications_pb2.PodPort),
     (Diagnosis, applications_pb2.Diagnosis),

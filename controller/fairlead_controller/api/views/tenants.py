@@ -52,14 +52,15 @@ def read_records(repositories: Repositories, user: Principal, cluster: str = "",
     records = (
         record
         for record in repositories.tenant_usage.list_records()
-        if _matches(record.scope, user, cluster, name) and not (user.tenant and record.is_deleted)
+        if _matches(TenantScope(record.cluster, record.name), user, cluster, name)
+        and not (user.tenant and record.is_deleted)
     )
     return sorted(records, key=get_record_key)
 
 
 def get_record_key(record: TenantRecord) -> tuple[str, str, int]:
     """Return the sort key of a usage history."""
-    return record.scope.cluster, record.scope.name, record.id
+    return record.cluster, record.name, record.id
 
 
 def _matches(scope: TenantScope, user: Principal, cluster: str, name: str) -> bool:
@@ -131,8 +132,8 @@ def read_usages(
         totals[usage.tenant_id][usage.day] = usage.totals
     return [
         pb.TenantUsage(
-            tenant=record.scope.name,
-            cluster=format_resource_name(CLUSTERS, record.scope.cluster),
+            tenant=record.name,
+            cluster=format_resource_name(CLUSTERS, record.cluster),
             deleted=record.is_deleted,
             total=_build_period(record, month.days, totals[record.id]),
             days=[

@@ -10,7 +10,6 @@ from sqlmodel import col, delete, select, update
 from fairlead_controller.model.tenant_usage import DAY_SECONDS, DailyUsage, TenantRecord, UsageTotals
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import Row, TenantRecordRow, TenantUsageRow
-from fairlead_wire.security.identity import TenantScope
 
 
 class SqlTenantUsage(Repository):
@@ -18,9 +17,7 @@ class SqlTenantUsage(Repository):
 
     def list_records(self) -> list[TenantRecord]:
         return [
-            TenantRecord(
-                row.id, TenantScope(row.cluster, row.name), row.first_seen_at, row.last_seen_at, row.is_deleted
-            )
+            TenantRecord(row.id, row.cluster, row.name, row.first_seen_at, row.last_seen_at, row.is_deleted)
             for row in self._read_rows(TenantRecordRow, ("id",))
         ]
 
@@ -30,10 +27,10 @@ class SqlTenantUsage(Repository):
         records = {}
         for name in names:
             if row := known.get(name):
-                records[name] = TenantRecord(row.id, TenantScope(cluster, name), min(row.first_seen_at, at), at)
+                records[name] = TenantRecord(row.id, cluster, name, min(row.first_seen_at, at), at)
             else:
                 last_id += 1
-                records[name] = TenantRecord(last_id, TenantScope(cluster, name), at, at)
+                records[name] = TenantRecord(last_id, cluster, name, at, at)
         rows = (
             {
                 "id": record.id,
