@@ -17,6 +17,7 @@ import pytest
 from fairlead_controller.app import main
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord, TokenRecord
+from fairlead_controller.model.tenant_usage import DailyUsage, UsageTotals
 from fairlead_controller.model.user import User
 from fairlead_controller.process import backup_restore
 from fairlead_controller.process.change_backups import back_up_changes
@@ -145,6 +146,19 @@ def test_released_database_is_equal_after_a_round_trip(
     restore(returned, backup)
     assert read_content(returned / DATABASE_FILE)["assignment"] == expected["assignment"]
     assert run_transaction(returned, find_audit_breaks) == []
+
+
+def test_the_usage_of_tenants_is_transferred_in_both_directions(data: Path, url_file: Path) -> None:
+    usage = DailyUsage(1, 20_000, 1.5, UsageTotals(60.0, storage_used=1e18 / 7))
+    run_transaction(data, lambda stored: stored.tenant_usage.mark_seen("lab", ["shop"], 1.0))
+    run_transaction(data, lambda stored: stored.tenant_usage.put_days([usage]))
+    before = read_content(back_up(data, "sqlite.db"))
+
+    migrate_fleet(data, url_file)
+
+    after = read_content(back_up(data, "postgres.db"))
+    for table in ("tenant_record", "tenant_usage"):
+        assert after[table] == before[table] != []
 
 
 def test_migration_needs_no_confirmation_and_retires_the_sqlite_file(
