@@ -28,6 +28,7 @@ from fairlead.api.v1 import (
     rollbacks_pb2,
     snapshots_pb2,
     sso_pb2,
+    tenants_pb2,
     volumes_pb2,
     web_pb2,
 )
@@ -313,7 +314,8 @@ class FleetCaService(Service[Way]):
 
 
 class ImageService(Service[Way]):
-    """Manages images in the fleet registry and prefetches images to nodes."""
+    """Manages images in the fleet registry and prefetches images to nodes. A tenant's member has access only to the
+    references that start with `CLUSTER.fairlead.internal/TENANT/`, and to the blobs that the tenant has uploaded."""
 
     DESCRIPTOR = images_pb2.DESCRIPTOR.services_by_name["ImageService"]
 
@@ -509,19 +511,25 @@ class PeopleService(Service[Way]):
     DESCRIPTOR = people_pb2.DESCRIPTOR.services_by_name["PeopleService"]
 
     invite_person = Call("InvitePerson", people_pb2.InvitePersonRequest, people_pb2.InvitePersonResponse)
-    """Creates a single-use invitation for a user."""
+    """Creates a single-use invitation for a user. A credential from `CreateCredential` cannot call this method."""
+    create_credential = Call(
+        "CreateCredential", people_pb2.CreateCredentialRequest, people_pb2.CreateCredentialResponse
+    )
+    """Issues a client certificate with a fixed lifetime for a program, such as a CI job. To rotate it, repeat the
+    request with a new key. The earlier certificate stays valid until it expires. A credential cannot call this
+    method."""
     list_people = Call("ListPeople", people_pb2.ListPeopleRequest, people_pb2.ListPeopleResponse)
-    """Lists all known users."""
+    """Lists all known users. A tenant's admin gets only that tenant's members."""
     all_people = Listing("ListPeople", people_pb2.ListPeopleRequest, people_pb2.Person, "people")
     """Returns the results from all pages of `list_people`."""
     revoke_person = Call("RevokePerson", people_pb2.RevokePersonRequest, people_pb2.RevokePersonResponse)
     """Revokes all certificates, dashboard sessions, invitations and join tokens of a user, and terminates the user's
-    open calls."""
+    open calls. Also revokes the credentials that the user created."""
     renew_certificate = Call(
         "RenewCertificate", people_pb2.RenewCertificateRequest, people_pb2.RenewCertificateResponse
     )
     """Issues a new client certificate to the caller. The previous certificate stays valid until it expires. A
-    certificate from single sign-on or from `fairlead-controller admin-cert --ttl` cannot be renewed."""
+    certificate from single sign-on, `CreateCredential` or `fairlead-controller admin-cert --ttl` cannot be renewed."""
 
 
 class RebootService(Service[Way]):
@@ -653,8 +661,28 @@ class SsoService(Service[Way]):
     """Allows a revoked user to log in with single sign-on again."""
 
 
+class TenantService(Service[Way]):
+    """Reports on tenants. A tenant's member gets only that tenant, and other users get the tenants of their
+    clusters."""
+
+    DESCRIPTOR = tenants_pb2.DESCRIPTOR.services_by_name["TenantService"]
+
+    list_tenants = Call("ListTenants", tenants_pb2.ListTenantsRequest, tenants_pb2.ListTenantsResponse)
+    """Lists the tenants with their quotas and current use."""
+    all_tenants = Listing("ListTenants", tenants_pb2.ListTenantsRequest, tenants_pb2.Tenant, "tenants")
+    """Returns the results from all pages of `list_tenants`."""
+    get_tenant_usage = Call("GetTenantUsage", tenants_pb2.GetTenantUsageRequest, tenants_pb2.GetTenantUsageResponse)
+    """Returns the usage of one month. Daily totals are kept for 25 months. Members get no deleted tenant's usage."""
+    all_get_tenant_usage = Listing(
+        "GetTenantUsage", tenants_pb2.GetTenantUsageRequest, tenants_pb2.TenantUsage, "usages"
+    )
+    """Returns the results from all pages of `get_tenant_usage`."""
+
+
 class VolumeService(Service[Way]):
-    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs)."""
+    """Backs up, restores and moves the data of PersistentVolumeClaims (PVCs). A tenant's member gets only that tenant's
+    PVCs, without nodes, paths, repositories and released volumes. A PVC without a namespace is in the tenant's first
+    namespace. A member cannot set `target_node`, and `cached` has no effect."""
 
     DESCRIPTOR = volumes_pb2.DESCRIPTOR.services_by_name["VolumeService"]
 
@@ -740,5 +768,6 @@ class Services(Generic[Way]):
         self.rollbacks = RollbackService(way)
         self.snapshots = SnapshotService(way)
         self.sso = SsoService(way)
+        self.tenants = TenantService(way)
         self.volumes = VolumeService(way)
         self.web = WebService(way)
