@@ -11,7 +11,7 @@ from fairlead_controller.model.label_rule import compute_labels
 from fairlead_controller.model.node import RECREATE_AGENT_HINT, Node, NodeRecovery
 from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import Exists, Invalid, Refused, Unidentified
+from fairlead_wire.errors import Exists, Invalid, Refused, Unidentified, Unreachable
 from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.security.join_token import hash_secret
 
@@ -60,11 +60,8 @@ def admit_applicant(repositories: Repositories, applicant: Applicant, now: float
     if pending is not None and pending.token_id == token.id:
         return _poll_approval(repositories, token, applicant, pending, now)
     _check_token(token, now)
-    if token.pool and sum(node.token_id == token.id for node in repositories.nodes.all()) >= token.count:
-        raise Refused(
-            f"Join token {token.id} has reached its limit of {token.count} nodes.",
-            "Run `fairlead node forget NAME` for a deleted server, or create a token with a higher --count.",
-        )
+    if token.pool:
+        _check_pool_has_room(repositories, token, applicant.facts.hostname)
     check_hostname(applicant.facts.hostname)
     _check_name_is_free(repositories, token, applicant.facts)
     return (
@@ -158,6 +155,16 @@ def _check_token(token: TokenRecord, now: float) -> None:
         raise Refused(f"Join token {token.id} has been used up ({detail}).", REJOIN_HINT)
     if now >= token.expires_at:
         raise Refused(f"Join token {token.id} has expired.", REJOIN_HINT)
+
+
+def _check_pool_has_room(repositories: Repositories, token: TokenRecord, hostname: str) -> None:
+    """Raise `Unreachable`, which makes the agent retry, until a vanished node of the pool has been forgotten."""
+    names = [node.name for node in repositories.nodes.all() if node.token_id == token.id]
+    next_step = "Wait until Fairlead forgets the deleted server, or run `fairlead node forget NAME`."
+    if hostname in names:
+        raise Unreachable(f"Pool {token.pool} still has an earlier node named {hostname}.", next_step)
+    if len(names) >= token.count:
+        raise Unreachable(f"Join token {token.id} has reached its limit of {token.count} nodes.", next_step)
 
 
 def _check_name_is_free(repositories: Repositories, token: TokenRecord, facts: Facts) -> None:

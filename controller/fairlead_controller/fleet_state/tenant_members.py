@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import ClusterPhase
@@ -22,13 +23,17 @@ def has_tenant(repositories: Repositories, scope: TenantScope) -> bool:
 def revoke_former_members(repositories: Repositories, cluster: str, now: float) -> tuple[str, ...]:
     """Revoke the members of a cluster's deleted tenants, and return their names.
 
-    A single sign-on user is only logged out, because the user's groups may grant other access.
+    A single sign-on user is only logged out, because the user's groups may grant other access. The groups lose their
+    roles in the deleted tenants.
     """
+    if (settings := repositories.sso_settings.get()) is not None:
+        mappings = tuple(item for item in settings.mappings if not _has_deleted(repositories, cluster, item.clusters))
+        if mappings != settings.mappings:
+            repositories.sso_settings.put(replace(settings, mappings=mappings))
     names = []
     for user in repositories.users.all():
-        scopes = (scope for scope in map(parse_tenant_scope, user.clusters) if scope and scope.cluster == cluster)
         has_access = user.get_state(now) in ("active", "invited")
-        if has_access and not all(has_tenant(repositories, scope) for scope in scopes):
+        if has_access and _has_deleted(repositories, cluster, user.clusters):
             revoked = user.revoke(now)
             repositories.users.put(replace(revoked, revoked_at=user.revoked_at) if is_sso_name(user.name) else revoked)
             message = f"Revoked the access of user {user.name}, because the user's tenant was deleted."
@@ -37,3 +42,9 @@ def revoke_former_members(repositories: Repositories, cluster: str, now: float) 
     if names:
         repositories.web_sessions.remove(item for item in repositories.web_sessions.all() if item.name in names)
     return tuple(names)
+
+
+def _has_deleted(repositories: Repositories, cluster: str, entries: Iterable[str]) -> bool:
+    """Return whether a role's scope names a tenant of this cluster that no longer exists."""
+    scopes = (scope for scope in map(parse_tenant_scope, entries) if scope and scope.cluster == cluster)
+    return not all(has_tenant(repositories, scope) for scope in scopes)

@@ -1,7 +1,5 @@
 """Backs up the database after nodes, their labels, their roles, a spec, a CA, a key or an activity have changed.
 
-A revocation counts too, because a takeover must not return the revoked access.
-
 One task polls a fingerprint of that state, so the code that makes a change does not have to request a backup. A change
 between reading the fingerprint and copying the database is in the copy, and only causes one more backup.
 """
@@ -89,8 +87,7 @@ def read_fingerprint(repositories: Repositories) -> str:
     rotation = repositories.fleet_ca.get_rotation()
     # A backup without the current fleet CA would lock out every agent.
     ca_state = () if rotation is None else (rotation.kept_id,)
-    revocations = [(user.name, user.epoch) for user in repositories.users.all() if user.epoch]
-    return compute_digest(repr((*state, *ca_state, *revocations)).encode())[:12]
+    return compute_digest(repr((*state, *ca_state)).encode())[:12]
 
 
 def describe_cluster(cluster: Cluster) -> tuple[object, ...]:

@@ -50,9 +50,10 @@ def test_count_limits_only_the_current_nodes(beside, fairlead, join):
     join("a")
     join("b")
     assert list_nodes(beside)["a"] == {"kind": "batch", AUTOSCALED_LABEL: "batch"}
-    with pytest.raises(grpc.RpcError) as refusal:
-        join("c")
-    assert refusal.value.code() is grpc.StatusCode.FAILED_PRECONDITION
+    for name in ("a", "c"):
+        with pytest.raises(grpc.RpcError) as refusal:
+            join(name)
+        assert refusal.value.code() is grpc.StatusCode.UNAVAILABLE  # The agent retries.
 
     beside.server.ahead = 20 * 86_400
     assert fairlead("node", "forget", "a", "--yes").code == 0

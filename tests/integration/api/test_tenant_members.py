@@ -8,8 +8,8 @@ from cryptography import x509
 from fairlead.api.v1 import kubeconfigs_pb2, people_pb2
 from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
-from fairlead_controller.process.change_backups import read_fingerprint
-from fairlead_wire.errors import FairleadError
+from fairlead_controller.model.security.sso import GroupMapping, SsoSettings
+from fairlead_wire.errors import Exists, FairleadError
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import build_csr, generate_key
 
@@ -104,7 +104,15 @@ def test_new_tenant_does_not_inherit_the_members_of_a_deleted_one(fairlead, log_
     assert (log_in(pending, "carol"), read_groups("bob")) == (1, ["fairlead:tenant:blog:developers"])
 
 
-def test_revocation_causes_a_backup_for_a_takeover(beside, log_in):
-    before = beside.store(read_fingerprint)
-    revoke("test", "alice@shop.lab")
-    assert beside.store(read_fingerprint) != before
+def test_tenants_admin_cannot_become_a_colleague(log_in):
+    assert log_in(invite("alice", "carol", "tenant-admin"), "carol") == 0
+    assert isinstance(get_refusal(invite, "alice", "carol", "tenant-admin"), Exists)
+    assert log_in(invite("carol", "carol", "tenant-admin"), "laptop") == 0
+
+
+def test_groups_lose_their_role_in_a_deleted_tenant(beside, fairlead, log_in, spec):
+    mappings = tuple(GroupMapping(name, "tenant-admin", (f"lab/{name}",)) for name in ("shop", "blog"))
+    beside.store(lambda stored: stored.sso_settings.put(SsoSettings("https://id.example.com", "fairlead", mappings)))
+    spec.write_text(spec.read_text().replace("shop: {}, ", ""))
+    assert fairlead("apply", "-f", str(spec), "--yes").code == 0
+    assert beside.store(lambda stored: stored.sso_settings.get()).mappings == mappings[1:]

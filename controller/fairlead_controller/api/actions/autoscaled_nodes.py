@@ -47,7 +47,10 @@ class AutoscaledNodes:
             return
         nodes = await deps.store.read(_list_nodes)
         connected = deps.sessions.get_connected_ids()
-        last_seen = deps.sessions.get_last_seen()
+        last_seen = {
+            **await deps.store.read(lambda stored: stored.nodes.get_last_seen()),
+            **deps.sessions.get_last_seen(),
+        }
         silent_since = {
             node.id: last_seen.get(node.id) or node.enrolled_at for node in nodes if node.id not in connected
         }

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from fairlead_controller.api.actions.forget_node import NodeMembership
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.labels import AUTOSCALED_LABEL
 from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_wire.errors import Refused
@@ -35,6 +36,8 @@ def _check_suitable(node: Node, role: NodeRole, cluster: Cluster, fleet: Fleet) 
         raise _build_refusal(f"{node.name} is not connected.")
     if node.lost:
         raise _build_refusal(f"The old control plane on {node.name} is still being removed.")
+    if role is NodeRole.CONTROL_PLANE and node.get_label(AUTOSCALED_LABEL):
+        raise _build_refusal(f"{node.name} belongs to an autoscaler, which can delete it at any time.")
     claim = next((claim for claim in fleet.claims if claim.node_id == node.id), None)
     # A worker can replace a worker, because a new server that matches the spec joins automatically.
     if claim is not None and (claim.cluster != cluster.name or claim.role is NodeRole.CONTROL_PLANE):

@@ -128,6 +128,11 @@ class FleetCaService(fleet_ca_pb2_grpc.FleetCaServiceServicer):
         """Return the trusted CA certificates, and whether the caller needs a certificate from another CA."""
         trust = await self._deps.store.read(read_trust)
         is_due = is_reissue_due(trust.rotation, get_peer_issuer_id(context))
+        # A job would replace only its temporary copy of a credential, and the rotation would no longer wait for it.
+        name = get_caller().name
+        user = await self._deps.store.read(lambda repositories: repositories.users.get(name)) if is_due else None
+        if user is not None and user.list_creators(self._deps.clock.now()):
+            is_due = False
         return pb.GetCaBundleResponse(ca_bundle=trust.bundle.decode(), reissue_due=is_due)
 
     async def ReissueCertificate(

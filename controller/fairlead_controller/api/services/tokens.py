@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -52,7 +52,7 @@ def validate_token_request(
     cluster: str,
     ttl_seconds: int,
     count: int = 0,
-    rules: Iterable[str] = (),
+    rules: Sequence[str] = (),
     pool: str = "",
 ) -> list[Problem]:
     """Return all problems with a request to create a join token."""
@@ -64,7 +64,7 @@ def validate_token_request(
     problems += filter(None, map(_validate_label_rule, rules))
     if cluster and not re.match(NAME_PATTERN, cluster):
         problems.append(Problem("cluster", f"{cluster!r} is not a valid cluster name (use a-z, 0-9 and dashes)"))
-    if AUTOSCALED_LABEL in labels:
+    if AUTOSCALED_LABEL in labels or any(AUTOSCALED_LABEL in rule for rule in rules):
         problems.append(Problem(f"label {AUTOSCALED_LABEL}", "is reserved for the tokens of a pool"))
     limit = MAX_POOL_TTL_SECONDS if pool else MAX_TTL_SECONDS
     if not 0 <= ttl_seconds <= limit:

@@ -55,6 +55,7 @@ from fairlead_wire.security.sso import USER_PREFIX
 
 CERTIFICATE_DAYS = 30
 DAY_SECONDS = 86_400
+MAX_MEMBERS = 500
 MAX_INVITATION_DAYS = 7
 DEFAULT_CREDENTIAL_DAYS = 90
 MAX_CREDENTIAL_DAYS = 365
@@ -78,6 +79,12 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             stored = _read_grantee(repositories, grantee, "invite", now)
             if stored.list_creators(now):
                 raise Exists(f"The name {name} belongs to a credential.", "Choose another name.")
+            if get_caller().tenant and stored.ends_at > now and name != get_caller().name:
+                # The inviter could redeem the invitation, and keep this user's identity after being revoked.
+                raise Exists(
+                    f"User {name} is already a member.",
+                    f"Revoke the user first, or ask a fleet admin to run `fairlead user invite {name}`.",
+                )
             fleet, ca = read_issuer(repositories)
             token = create_token(identity.hash_public_key(x509.load_pem_x509_certificate(ca.certificate)), random)
             user = replace(stored, role=request.role, clusters=grantee.clusters, inviter=get_caller().name)
@@ -351,6 +358,11 @@ def _read_grantee(repositories: Repositories, grantee: Principal, verb: str, now
         raise Missing(f"Tenant {tenant} not found.", "Add the tenant to spec.tenants and apply the spec.")
     stored = repositories.users.get(name)
     if stored is None:
+        if caller.tenant and sum(can_manage(caller, user) for user in repositories.users.all()) >= MAX_MEMBERS:
+            raise Refused(
+                f"Tenant {caller.tenant} has {MAX_MEMBERS} user names, including former members.",
+                "Reuse the name of a former member, or ask a fleet admin to add the user.",
+            )
         return User(name)
     if not can_manage(caller, stored):
         raise Exists(f"The user name {name} is not available.", "Choose another name.")
