@@ -11,9 +11,10 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor import FieldDescriptor
 
 from fairlead_controller.api.access import RULES
-from fairlead_testing.controller.api_server import open_user_channel
+from fairlead_testing.controller.api_server import open_user_channel, run_threaded_server
+from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.tenant_world import TenantWorld
-from fairlead_testing.images.fake_fleet_images import build_fleet_image
+from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.identity import TENANT_ROLES, Role, build_csr, generate_key
 
@@ -66,6 +67,14 @@ async def call_method(channel, method, request):
         return failure.reason, f"{failure} {failure.next_step} {failure.problems}".encode()
     finally:
         call.cancel()
+
+
+@pytest.fixture
+def beside(tmp_path, monkeypatch):
+    monkeypatch.setenv("FAIRLEAD_CONFIG", str(tmp_path / "config"))
+    monkeypatch.delenv("FAIRLEAD_CONTEXT", raising=False)
+    with run_threaded_server(tmp_path / "config", lambda: FleetServer(fake_images=FakeFleetImages())) as controller:
+        yield controller
 
 
 @pytest.fixture

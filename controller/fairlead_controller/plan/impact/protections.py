@@ -106,8 +106,8 @@ def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
         return notes
     if deleted := sorted(old.spec.spec.tenants.keys() - new.spec.spec.tenants.keys()):
         notes.append(
-            f"The members, credentials and group roles of these tenants are revoked, and an undo does not restore them: "
-            f"{join_names(deleted)}."
+            "The members, credentials and group roles of these tenants are revoked, and an undo does not restore "
+            f"them: {join_names(deleted)}."
         )
     remaining = sorted(old.spec.spec.tenants.keys() & new.spec.spec.tenants.keys())
     if remaining and old.edition < Edition.TENANT_MEMBERS <= new.edition:
