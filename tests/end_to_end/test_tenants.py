@@ -186,7 +186,6 @@ FORBIDDEN_OBJECTS = {
         build_http_route("x", "blog.example.internal"),
         "must have a host",
     ),
-    "a NetworkPolicy": (build_network_policy("x", egress=[{}]), 'cannot create resource "networkpolicies"'),
 }
 
 
@@ -202,14 +201,20 @@ def test_apiserver_rejects_forbidden_tenant_objects(alice, attempt):
         ("get secrets -n blog", 'cannot list resource "secrets"'),
         ("get nodes", 'cannot list resource "nodes"'),
         ("get --raw /api/v1/nodes/lab-2/proxy/pods", 'cannot get resource "nodes/proxy"'),
-        ("delete networkpolicy tenant", 'cannot delete resource "networkpolicies"'),
+        ("delete networkpolicy tenant", "fairlead-tenant-network-policies"),
         ("delete resourcequota tenant", 'cannot delete resource "resourcequotas"'),
         ("label namespace shop pod-security.kubernetes.io/enforce-", 'cannot patch resource "namespaces"'),
-        ("create rolebinding x --clusterrole=admin --user=tenant:shop:alice", "not currently held"),
+        ("create rolebinding x --clusterrole=admin --user=tenant:shop:alice", BINDINGS_POLICY),
     ],
 )
 def test_tenant_role_denies_forbidden_commands(alice, words, reason):
     assert reason in alice.try_run(*words.split()).errors
+
+
+def test_network_policy_of_a_tenant_is_accepted_and_confined(alice):
+    manifest = json.dumps(build_network_policy("x", egress=[{}]))
+    policy = json.loads(alice("create", "--dry-run=server", "-ojson", "-f", "-", stdin=manifest))
+    assert policy["spec"]["egress"] == [{"to": [{"podSelector": {}}]}]
 
 
 def test_tenant_service_accounts_get_roles_and_only_short_lived_tokens(lab, alice):

@@ -533,6 +533,11 @@ _Scratch = Annotated[str, Field(pattern=r"^(unlimited|[0-9]{1,9}(\.[0-9]{1,3})?[
 _ObjectSize = Annotated[str, Field(pattern=r"^(unlimited|[1-9][0-9]{1,2}Ki)$")]
 _BitRate = Annotated[str, Field(pattern=r"^[1-9][0-9]{0,3}[MG]$")]
 _PriorityClass = Annotated[str, Field(pattern=DOMAIN_PATTERN, max_length=253)]
+_PriorityClasses = Annotated[
+    Annotated[tuple[_PriorityClass, ...], Field(max_length=50), Tag("(list)")]
+    | Annotated[Literal["unlimited"], Tag("(string)")],
+    Discriminator(lambda value: "(string)" if isinstance(value, str) else "(list)"),
+]
 
 
 class NamespaceQuota(_Part):
@@ -575,13 +580,13 @@ class Tenant(_Part):
     images: Bytes = Field(default="5Gi", exclude_if=lambda value: value == "5Gi")
     scratch: _Scratch | None = Field(default=None, exclude_if=lambda value: value is None)
     max_object_size: _ObjectSize | None = Field(default=None, exclude_if=lambda value: value is None)
-    priority_classes: tuple[_PriorityClass, ...] = Field(default=(), max_length=50, exclude_if=lambda value: not value)
+    priority_classes: _PriorityClasses | None = Field(default=None, exclude_if=lambda value: value is None)
     user_namespaces: bool = Field(default=False, exclude_if=lambda value: not value)
     bandwidth: _BitRate | None = Field(default=None, exclude_if=lambda value: value is None)
 
     def list_unset_limits(self) -> list[str]:
         """Return the omitted fields whose defaults apply only to new tenants."""
-        return [field for field in ("scratch", "max_object_size") if getattr(self, field) is None]
+        return [field for field in ("scratch", "max_object_size", "priority_classes") if getattr(self, field) is None]
 
 
 class ManifestEntry(_Part):

@@ -456,7 +456,8 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Maximum size of the data in each Secret and ConfigMap, from `10Ki` to `999Ki`, or `unlimited` for "
             "Kubernetes' limit of 1Mi. If omitted, it is 256Ki, but a tenant that has no limit stays unlimited."
         ),
-        "priorityClasses": "PriorityClasses that the tenant's pods can use, in addition to a `globalDefault` class.",
+        "priorityClasses": "PriorityClasses that the tenant's pods can use, in addition to a `globalDefault` class, "
+        "or `unlimited`.",
         "userNamespaces": (
             "Whether new pods run in user namespaces (`hostUsers: false`). Requires containerd and Linux 6.3 on all "
             "nodes. Such pods cannot mount NFS volumes."

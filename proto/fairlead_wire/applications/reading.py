@@ -162,6 +162,8 @@ class _ObjectReader:
         async for item in self._list("/api/v1/events", fieldSelector="type=Warning"):
             subject, message = get_map(item, "involvedObject"), clean_text(item.get("message"))
             key = (subject.get("kind", ""), subject.get("namespace", ""), subject.get("name", ""))
+            if key[1] and key[1] != get_key(item)[0]:  # A tenant can write Events about another namespace's objects.
+                continue
             if item.get("reason") in _NOISE or (key[0] == "Pod" and subject.get("uid") not in unready):
                 continue
             at = get_time(item, "series", "lastObservedTime") or get_time(item, "lastTimestamp")

@@ -9,7 +9,7 @@ from fairlead_controller.plan.desired.certificates import get_tenant_group_name
 from fairlead_testing.lab.plain_control_plane import run_empty_control_plane
 from fairlead_testing.lab.workloads import eventually
 from fairlead_testing.planner.world import World, build_cluster, build_node
-from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.kubernetes.annotations import MANIFESTS, OWNER, PRUNE, get_object_policy
 
 pytestmark = pytest.mark.engine
 
@@ -33,8 +33,9 @@ def send(api, group, method, path, body=None):
     return response.status, response.json()
 
 
-def apply_policy(api, name, spec, group=DEVELOPER):
-    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": spec}
+def apply_policy(api, name, spec, group=DEVELOPER, **fields):
+    metadata = {"name": name, **fields}
+    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
     return send(api, group, "PATCH", f"{POLICIES}/{name}", policy)
 
 
@@ -99,6 +100,58 @@ def test_only_an_admin_changes_the_isolation(api):
     assert [send(api, DEVELOPER, "DELETE", path)[0] for path in (f"{POLICIES}/tenant", POLICIES)] == [403, 403]
     assert send(api, "", "GET", f"{POLICIES}/tenant")[0] == 200
     assert not is_confined(apply_policy(api, "exception", OPEN, group="")[1])
+
+
+@pytest.mark.parametrize(
+    ("name", "spec", "annotations"), [("open", OPEN, {}), ("managed", {"podSelector": {}}, {OWNER: MANIFESTS})]
+)
+def test_member_cannot_change_or_delete_a_network_policy_of_an_admin(api, name, spec, annotations):
+    assert apply_policy(api, name, spec, group="", annotations=annotations)[0] == 201
+    assert apply_policy(api, name, spec)[0] == 403
+    assert send(api, DEVELOPER, "DELETE", f"{POLICIES}/{name}")[0] == 403
+
+
+@pytest.mark.parametrize(
+    ("metadata", "status"),
+    [
+        ({"annotations": {OWNER: MANIFESTS}}, 403),
+        ({"annotations": {PRUNE: "false"}}, 403),
+        ({"labels": {PRUNE: "false"}}, 403),
+        ({"finalizers": ["example.com/hold"]}, 403),
+        ({"annotations": {"meta.helm.sh/release-name": "db"}, "labels": {"app": "db"}}, 201),
+    ],
+)
+def test_member_cannot_mark_a_network_policy_to_be_kept(api, metadata, status):
+    body = {"metadata": {"generateName": "marked-", **metadata}, "spec": OPEN}
+    assert send(api, DEVELOPER, "POST", POLICIES, body)[0] == status
+
+
+@pytest.mark.parametrize(
+    ("group", "fields", "status"),
+    [
+        (DEVELOPER, {"message": "x" * 2000}, 201),
+        (DEVELOPER, {"message": "x" * 20_000}, 403),
+        (DEVELOPER, {"related": {"name": "x" * 20_000}}, 403),
+        (DEVELOPER, {"metadata": {"name": "annotated", "annotations": {"a": "x" * 20_000}}}, 403),
+        ("", {"message": "x" * 20_000}, 201),
+    ],
+)
+def test_size_of_a_members_event_is_limited(api, group, fields, status):
+    event = {"metadata": {"generateName": "event-"}, "involvedObject": {"namespace": "shop"}, **fields}
+    actual, response = send(api, group, "POST", "/api/v1/namespaces/shop/events", event)
+    assert (actual, "resulted in error" in response.get("message", "")) == (status, False), response
+
+
+@pytest.mark.parametrize(("size", "status"), [(100, 201), (20_000, 403)])
+def test_size_of_an_event_is_limited_in_the_events_api_too(api, size, status):
+    event = {
+        **dict.fromkeys(("action", "reason", "reportingController", "reportingInstance"), "test"),
+        "metadata": {"generateName": "event-"},
+        "eventTime": "2026-01-01T00:00:00.000000Z",
+        "type": "Normal",
+        "regarding": {"namespace": "shop", "name": "x" * size},
+    }
+    assert send(api, DEVELOPER, "POST", "/apis/events.k8s.io/v1/namespaces/shop/events", event)[0] == status
 
 
 @pytest.mark.parametrize(("role", "substitute"), [("edit", ROLE), ("admin", ROLE), ("view", READER_ROLE)])

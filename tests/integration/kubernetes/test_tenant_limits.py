@@ -17,7 +17,7 @@ pytestmark = pytest.mark.engine
 
 TENANTS = {
     "shop": {"priorityClasses": ["batch"], "namespaces": {"staging": {}}},
-    "old": {"scratch": "unlimited", "maxObjectSize": "unlimited"},
+    "old": {"scratch": "unlimited", "maxObjectSize": "unlimited", "priorityClasses": "unlimited"},
     "strict": {"userNamespaces": True, "bandwidth": "100M"},
 }
 RATES = {"kubernetes.io/ingress-bandwidth": "100M", "kubernetes.io/egress-bandwidth": "100M"}
@@ -108,7 +108,7 @@ def test_container_gets_a_scratch_limit_that_reserves_no_disk(api, namespace, li
 
 @pytest.mark.parametrize(
     ("namespace", "name", "is_rejected"),
-    [("shop", "batch", False), ("shop-staging", "batch", False), ("shop", "urgent", True), ("old", "batch", True)],
+    [("shop", "batch", False), ("shop-staging", "batch", False), ("shop", "urgent", True), ("strict", "batch", True), ("old", "urgent", False)],
 )
 def test_pod_can_use_only_a_listed_priority_class(api, namespace, name, is_rejected):
     message = get_rejection(create(api, namespace, "pods", build_pod(priorityClassName=name)))

@@ -11,6 +11,7 @@ from fairlead_agent.components.draining import CORDON_ANNOTATION
 from fairlead_agent.components.restore.object_plan import Effect, ObjectPlanner, RestoredObject, describe_changes
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_controller.plan.k8s_objects import to_object_spec
+from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.kubernetes.annotations import (
     FROM_DIRECTORY,
     JOB_VERSION,
@@ -233,3 +234,13 @@ def test_restored_pod_of_an_updated_addon_never_runs_the_old_image(owner, image,
     changes = plan(objects, [build_workload(proxy=image, added="gate")])
     patch = (pod.path, {"spec": {"containers": [{"name": "proxy", "image": "new"}]}})
     assert [(change.path, change.body) for change in changes] == ([patch] if is_patched else [])
+
+
+def test_missing_admission_policies_of_tenants_are_created():
+    world = World((build_node(),), build_cluster(tenants={"shop": {}}))
+    world.run()
+    desired = world.assignments["id-lab-1"].objects
+    created = {spec.name for spec in ObjectPlanner([], desired, Reconciliation(), 0).list_updates()}
+    kinds = [f"{verb}admissionpolicy{suffix}" for verb in ("validating", "mutating") for suffix in ("", "binding")]
+    assert {f"{kind}/fairlead-tenant-network-policies" for kind in kinds} <= created
+    assert {name.partition("/")[0] for name in created} == set(kinds)

@@ -10,6 +10,7 @@ from fairlead_controller.api.actions.export_cluster import _render_spec_files
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import ImpactKind
 from fairlead_controller.plan.impact import tenant_capacity
+from fairlead_controller.plan.impact.network import list_tenant_site_notes
 from fairlead_controller.plan.impact.protections import keep_unlimited_tenants
 from fairlead_controller.plan.impact.tenants import plan_checks
 from fairlead_controller.spec.inherited_protections import list_inherited_settings
@@ -72,9 +73,9 @@ def test_only_new_tenants_get_the_default_limits():
     assert list_scratch_quotas(RELEASED) == {"shop": None}
     upgraded, notes = apply(RELEASED, shop={}, blog={})
     assert list_scratch_quotas(upgraded) == {"shop": None, "blog": "40Gi"}
-    assert [("shop" in note, "blog" in note) for note in notes] == [(True, False)] * 2
+    assert [("shop" in note, "blog" in note) for note in notes] == [(True, False)] * 3
     assert apply(upgraded, shop={}, blog={})[0].spec == upgraded.spec
-    limited, notes = apply(upgraded, shop={"scratch": "5Gi", "maxObjectSize": "unlimited"})
+    limited, notes = apply(upgraded, shop={"scratch": "5Gi", "maxObjectSize": "unlimited", "priorityClasses": []})
     assert (list_scratch_quotas(limited), notes) == ({"shop": "5Gi"}, [])
     assert list_scratch_quotas(apply(limited, shop={})[0]) == {"shop": "40Gi"}
 
@@ -87,9 +88,9 @@ def test_export_has_the_inherited_settings():
     assert 'spec.tenants.shop.scratch: "unlimited"' in list_inherited_settings(upgraded, written)
 
 
-@pytest.mark.parametrize(("allowed", "expected"), [([], [ImpactKind.WORKLOAD_REJECTED]), (["urgent"], [])])
+@pytest.mark.parametrize(("allowed", "expected"), [([], [ImpactKind.WORKLOAD_REJECTED]), (["urgent"], []), (None, [])])
 def test_upgrade_names_workloads_with_an_unlisted_priority_class(allowed, expected):
-    upgraded, _ = apply(RELEASED, shop={"priorityClasses": allowed})
+    upgraded, _ = apply(RELEASED, shop={} if allowed is None else {"priorityClasses": allowed})
     pods = [build_pod("shop", priorityClassName="urgent")]
     assert [impact.kind for impact in find_impacts(RELEASED, upgraded, pods=pods)] == expected
     assert not find_impacts(upgraded, RELEASED, pods=pods)
@@ -184,3 +185,63 @@ def test_invalid_setting_is_rejected_with_advice(line, expected):
         build_spec(f"{ONE_SERVER}  {line}\n")
     [problem] = error.value.problems
     assert expected in problem.what
+
+
+def test_network_policies_are_counted_only_once_members_can_create_them():
+    for cluster, is_counted in ((RELEASED, False), (build_cluster(tenants={"shop": {}}), True)):
+        hard = find_object(run(cluster), "resourcequota/shop/tenant")["spec"]["hard"]
+        assert ("count/networkpolicies.networking.k8s.io" in hard) == is_counted
+
+
+def find_object(world, name):
+    return next(json.loads(spec.manifest) for spec in world.assignments["id-lab-1"].objects if spec.name == name)
+
+
+def build_binding(namespace, name, role="edit"):
+    return {
+        "metadata": {"namespace": namespace, "name": name},
+        "roleRef": {"kind": "ClusterRole", "name": role},
+        "subjects": [{"kind": "ServiceAccount", "name": "deployer"}],
+    }
+
+
+@pytest.mark.parametrize("tenants", [{}, {"shop": {}}, {"shop": {}, "shop-staging": {}}])
+def test_plan_names_the_service_accounts_of_a_namespace_that_members_lose(tenants):
+    old = build_cluster(tenants={"shop": STAGING})
+    impacts = find_impacts(old, build_cluster(tenants=tenants), rolebindings=[build_binding("shop-staging", "ci")])
+    assert [impact.kind for impact in impacts] == [ImpactKind.ACCESS_REMAINS]
+
+
+@pytest.mark.parametrize(("before", "count"), [({}, 1), ({"shop-staging": {}}, 1), ({"shop": STAGING}, 0)])
+def test_plan_warns_if_a_tenant_gains_an_existing_namespace(before, count):
+    new = build_cluster(tenants={"shop": STAGING})
+    impacts = find_impacts(build_cluster(tenants=before), new, namespaces=[{"metadata": {"name": "shop-staging"}}])
+    assert [impact.kind for impact in impacts] == [ImpactKind.PROTECTION_REMOVED] * count
+
+
+@pytest.mark.parametrize(("role", "count"), [("edit", 1), ("fairlead:tenant-reader", 0)])
+def test_upgrade_names_a_binding_that_has_the_name_of_the_readers_binding(role, count):
+    bindings = [build_binding("shop", "fairlead-tenant-readers", role)]
+    impacts = find_impacts(RELEASED, apply(RELEASED, shop={})[0], rolebindings=bindings)
+    assert [impact.kind for impact in impacts] == [ImpactKind.OBJECT_REJECTED] * count
+
+
+NODE_CIDR = f"{build_node().address}/32"
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_open"),
+    [
+        ({"allowLists": {"office": ["198.51.100.7/32"]}}, True),
+        ({"allowLists": {"office": [NODE_CIDR]}}, False),
+        ({"trustedProxies": [NODE_CIDR]}, False),
+        ({"proxyProtocol": [NODE_CIDR]}, False),
+    ],
+)
+def test_tenants_reach_the_ingress_ports_only_if_traefik_trusts_no_node(settings, is_open):
+    cluster = build_cluster(tenants={"shop": {}}, addons={"ingress": {"hostPorts": True, **settings}})
+    world = run(cluster)
+    rules = find_object(world, "networkpolicy/shop/tenant")["spec"]["egress"]
+    assert any({"port": 443, "protocol": "TCP"} in rule.get("ports", ()) for rule in rules) == is_open
+    notes = [[*list_tenant_site_notes(old, cluster, world.snapshot().fleet)] for old in (RELEASED, cluster)]
+    assert [*map(bool, notes)] == [not is_open, False]

@@ -526,3 +526,12 @@ async def test_only_the_namespaces_of_addons_are_skipped():
     namespaces = {addon.namespace for addon in ADDONS.values()} - {"", "kube-system"}
     pods = [build_pod(crashing(), app=f"{namespace}/web") for namespace in (*namespaces, "fairlead-demo")]
     assert [item.name for item in (await summarize(pods)).workloads] == ["fairlead-demo/web"]
+
+
+@pytest.mark.parametrize(("namespace", "count"), [(POD["metadata"]["namespace"], 1), ("other", 0)])
+async def test_event_counts_only_in_the_namespace_of_its_object(namespace, count):
+    pod = build_pod(running(ready=False))
+    event = build_event(pod, "Unhealthy", "Readiness probe failed")
+    event["metadata"]["namespace"] = namespace
+    objects = await read_objects(FakeKubernetes(build_site(pod, event)).fetch, NOW)
+    assert len(objects.events) == count

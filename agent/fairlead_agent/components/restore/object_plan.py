@@ -8,6 +8,7 @@ imported snapshots, and Jobs that finish while the controller is down.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -43,6 +44,7 @@ from fairlead_wire.protocol.object_targets import HelmTarget, NodeDrain
 
 _WORKLOADS = ("pods", "jobs.batch", "replicasets.apps")
 _ONE_TIME_KINDS = ("job/", "pod/")
+_TENANT_POLICY = re.compile("(validating|mutating)admissionpolicy(binding)?/fairlead-tenant-")
 _MAX_NAMES = 50
 
 
@@ -141,10 +143,15 @@ class ObjectPlanner:
         yield from self._uncordon()
 
     def list_updates(self) -> Iterator[ObjectSpec]:
-        """Yield the current manifests of restored objects, whose old versions may grant access or run old code."""
+        """Yield the current manifests of restored objects, whose old versions may grant access or run old code.
+
+        The admission policies of tenants are included even if the snapshot does not have them, because the current
+        roles of tenants are safe only with these policies.
+        """
         for spec in self.desired:
             is_restored = get_object_policy(spec).owner and _identify(spec.path) in self._by_identity
-            if is_restored and not spec.name.startswith(_ONE_TIME_KINDS) and not isinstance(spec.target, HelmTarget):
+            is_repeatable = not spec.name.startswith(_ONE_TIME_KINDS) and not isinstance(spec.target, HelmTarget)
+            if (is_restored and is_repeatable) or _TENANT_POLICY.match(spec.name):
                 yield spec
 
     @cached_property

@@ -44,6 +44,7 @@ from fairlead_controller.plan.impact.network import (
     list_ingress_notes,
     list_leak_guard_notes,
     list_network_notes,
+    list_tenant_site_notes,
     list_zone_notes,
 )
 from fairlead_controller.plan.impact.pools import list_pool_notes
@@ -241,6 +242,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
         *list_leak_guard_notes(newest, candidate, state.fleet),
         *list_exclusion_notes(newest, candidate),
         *list_ingress_notes(newest, candidate, state.fleet),
+        *list_tenant_site_notes(newest, candidate, state.fleet),
         *list_zone_notes(newest, candidate),
     )
     source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet), *network_notes))

@@ -11,6 +11,7 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import ports
+from fairlead_controller.plan.desired.addons.tenants import list_site_addresses, list_trusting_settings
 from fairlead_controller.plan.desired.connectivity_checks import has_node_exclusion
 from fairlead_controller.plan.desired.leak_guard import has_leak_guard, list_guarded_cidrs
 from fairlead_controller.plan.desired.node_firewall import can_enforce_firewall, has_node_firewall
@@ -113,6 +114,24 @@ def list_ingress_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet)
         yield (
             "Ingress: allow lists, forward auth and redirects can take effect up to 90 seconds after this apply, "
             f"because of older agents on {join_names(outdated)}. To avoid that, first run `fairlead agents upgrade`."
+        )
+
+
+def list_tenant_site_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet) -> Iterator[str]:
+    """Yield a note if an ingress setting starts to keep the pods of tenants from the ingress ports of the nodes."""
+    nodes = [fleet.get_node(claim.node_id) for claim in fleet.list_claims(cluster.name)]
+
+    def list_settings(revision: Cluster | None) -> list[str]:
+        if revision is None or not revision.spec.spec.tenants:
+            return []
+        return list_trusting_settings(revision.spec.spec, list_site_addresses(revision, nodes))
+
+    settings = list_settings(cluster)
+    if settings and settings != list_settings(previous):
+        yield (
+            "Ingress: the pods of tenants cannot call the cluster's public hostnames through other nodes, because "
+            f"these keys of spec.addons.ingress include a node's address: {join_names(settings)}. Traefik would trust "
+            "the pods as that node. To allow these calls, exclude the addresses of the nodes."
         )
 
 

@@ -22,8 +22,9 @@ from fairlead_controller.plan.rollout.custom_cni import installs_cni
 
 _POD_SECURITY_LEVELS = ("privileged", "baseline", "restricted")
 _NEW_TENANT_LIMITS = {
-    "scratch": ("ephemeral storage", "40Gi"),
-    "max_object_size": ("the size of Secrets and ConfigMaps", "256Ki"),
+    "scratch": ("ephemeral storage", "a size such as 40Gi"),
+    "max_object_size": ("the size of Secrets and ConfigMaps", "a size such as 256Ki"),
+    "priority_classes": ("pod priorities", "a list such as [batch]"),
 }
 
 
@@ -69,7 +70,7 @@ def keep_unlimited_tenants(spec: ClusterSpec, newest: Cluster) -> tuple[ClusterS
         subject, example = _NEW_TENANT_LIMITS[field]
         notes.append(
             f"These existing tenants still have no limit for {subject}: {join_names(sorted(names))}. Set their "
-            f"`{to_camel(field)}` to a size such as {example}, or to `{UNLIMITED}` to hide this note."
+            f"`{to_camel(field)}` to {example}, or to `{UNLIMITED}` to hide this note."
         )
     return spec.model_copy(update={"spec": spec.spec.model_copy(update={"tenants": tenants})}), notes
 
@@ -109,7 +110,11 @@ def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
             "The members, credentials and group roles of these tenants are revoked, and an undo does not restore "
             f"them: {join_names(deleted)}."
         )
-    remaining = sorted(old.spec.spec.tenants.keys() & new.spec.spec.tenants.keys())
+    remaining = sorted(
+        name
+        for name, tenant in new.spec.spec.tenants.items()
+        if name in old.spec.spec.tenants and tenant.priority_classes != UNLIMITED
+    )
     if remaining and old.edition < Edition.TENANT_MEMBERS <= new.edition:
         notes.append(
             "Security: new pods of these tenants can use only the cluster's default PriorityClass and those in the "

@@ -48,7 +48,8 @@ def find_violations(pod: Document, tenant: Tenant) -> Iterator[str]:
 def find_limit_violations(pod: Document, tenant: Tenant) -> Iterator[str]:
     """Yield each reason for which the limits of `Edition.TENANT_MEMBERS` would reject this pod spec."""
     name = pod.get("priorityClassName", "")
-    if name and name not in tenant.priority_classes and not name.startswith("system-"):
+    is_allowed = tenant.priority_classes == UNLIMITED or name in (tenant.priority_classes or ())
+    if name and not is_allowed and not name.startswith("system-"):
         yield f"its PriorityClass {name} is not in the tenant's `priorityClasses` or the cluster's default"
     for container in list_default_scratch_containers(pod, tenant):
         request = _get_amount(container, "requests", SCRATCH)

@@ -13,7 +13,7 @@ from fairlead_controller.model.cluster_spec import UNLIMITED, Tenant
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
-from fairlead_controller.plan.desired.addons.tenant_access import ISOLATION_POLICY, READERS_BINDING, is_confined
+from fairlead_controller.plan.desired.addons.tenant_access import ISOLATION_POLICY, READER_ROLE, READERS_BINDING, is_confined
 from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH, get_scratch_quota
 from fairlead_controller.plan.desired.addons.tenant_rules import (
     ADMINS_BINDING,
@@ -65,15 +65,20 @@ Finder = Callable[[_Namespace, Objects], Iterable[Impact]]
 
 
 def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
-    """Yield impact checks for tenants that are new, have changed or lose admins."""
+    """Yield impact checks for tenants that are new, have changed or lose users."""
     before = _list_namespaces(old)
     after = _list_namespaces(new)
+    gained = {
+        name: namespace.tenant
+        for name, namespace in after.items()
+        if name not in before or before[name].tenant != namespace.tenant
+    }
     gets_new_rules = old.edition < Edition.STRICTER_ADDONS
     changed = {
         name: namespace
         for name, namespace in after.items()
         if gets_new_rules
-        or name not in before
+        or name in gained
         or _omit_admins(namespace.settings) != _omit_admins(before[name].settings)
     }
     if changed:
@@ -110,15 +115,18 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
             ("ingresses", "namespaces"),
             partial(_find_reserved_names, reserving),
         )
-    losing_admins = {
-        name: namespace
-        for name, namespace in before.items()
-        if set(namespace.settings.admins) - set(after[name].settings.admins if name in after else ())
-    }
-    if losing_admins:
+    if gained:
+        topic = "whether the tenants' new namespaces already exist"
+        yield ImpactCheck(topic, ("namespaces",), partial(_find_gained_namespaces, gained))
+    had_readers = before.keys() if old.edition >= Edition.TENANT_MEMBERS else set()
+    getting_readers = {name: namespace for name, namespace in after.items() if name not in had_readers}
+    if getting_readers and new.edition >= Edition.TENANT_MEMBERS:
+        topic = f"whether a RoleBinding named {READERS_BINDING} already exists"
+        yield _build_tenant_check(getting_readers, topic, ("rolebindings",), _find_other_readers_binding)
+    if losing_users := {name: item for name, item in before.items() if _loses_users(item, after.get(name))}:
         yield _build_tenant_check(
-            losing_admins,
-            "whether users who are removed from a tenant's `admins` keep any access",
+            losing_users,
+            "whether users who are removed from a tenant's namespace keep any access",
             ("rolebindings",),
             _find_remaining_access,
         )
@@ -136,6 +144,38 @@ def _list_namespaces(cluster: Cluster) -> dict[str, _Namespace]:
         name: _Namespace(name, owners[name], settings, cluster.edition)
         for name, settings in list_namespace_settings(cluster.spec.spec).items()
     }
+
+
+def _loses_users(old: _Namespace, new: _Namespace | None) -> bool:
+    """Return whether an admin, or any member that the tenant may have, loses access to a namespace."""
+    if new is None or new.tenant != old.tenant:
+        return bool(old.settings.admins) or old.edition >= Edition.TENANT_MEMBERS
+    return bool(set(old.settings.admins) - set(new.settings.admins))
+
+
+def _find_gained_namespaces(gained: Mapping[str, str], objects: Objects) -> Iterator[Impact]:
+    """Yield an impact for each existing namespace that belonged to another tenant, or to none."""
+    for name in sorted(gained.keys() & {namespace["metadata"]["name"] for namespace in objects["namespaces"]}):
+        message = (
+            f"Namespace {name} already exists. The members of tenant {gained[name]} get access to its Secrets, volumes "
+            "and volume backups. If these belong to another team, choose another name, or delete them first."
+        )
+        yield Impact(ImpactKind.PROTECTION_REMOVED, f"namespace/{name}", message)
+
+
+def _find_other_readers_binding(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
+    """Yield an impact if a RoleBinding has the name of the read-only members' binding, but another role."""
+    for binding in objects["rolebindings"]:
+        if binding["metadata"]["name"] != READERS_BINDING:
+            continue
+        role = binding["roleRef"]
+        if (role["kind"], role["name"]) != ("ClusterRole", READER_ROLE):
+            message = (
+                f"RoleBinding {format_name(binding)} grants {role['kind']} {role['name']}, but Fairlead needs this "
+                f"name for the read-only members of tenant {namespace.tenant}. The role of a binding cannot change, "
+                "so delete this RoleBinding first."
+            )
+            yield Impact(ImpactKind.OBJECT_REJECTED, f"rolebinding/{format_name(binding)}", message)
 
 
 def _list_domains(cluster: Cluster) -> dict[str, str]:
@@ -383,12 +423,12 @@ def _find_outside_subjects(namespace: _Namespace, objects: Objects) -> Iterator[
 
 
 def _find_remaining_access(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
-    """Yield the ways in which a removed admin may still have access to the namespace."""
+    """Yield the ways in which a removed admin or member may still have access to the namespace."""
     yield from _find_outside_subjects(namespace, objects)
     bound = (subject for _, subjects in _list_bindings(objects) for subject in subjects)
     for account in sorted({subject["name"] for subject in bound if _is_own_account(namespace.name, subject)}):
         message = (
-            f"Users that you remove from the `admins` of tenant {namespace.tenant} can keep their access if they "
+            f"Users of tenant {namespace.tenant} that you remove from this namespace can keep their access if they "
             f"still have a token for ServiceAccount {namespace.name}/{account}. To revoke the tokens, delete and "
             "recreate the ServiceAccount, then restart the pods that use it."
         )

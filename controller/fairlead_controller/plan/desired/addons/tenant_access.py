@@ -22,6 +22,7 @@ from fairlead_controller.plan.k8s_objects import (
     is_builtin_group,
 )
 from fairlead_wire.errors import Problem
+from fairlead_wire.kubernetes.annotations import OWNER
 
 ROLE = "fairlead:tenant"
 READER_ROLE = "fairlead:tenant-reader"
@@ -150,14 +151,21 @@ def _build_network_policy_rules() -> Iterator[Document]:
             f"rule.{field}.all(peer, has(peer.podSelector) && !has(peer.namespaceSelector) && !has(peer.ipBlock))"
         )
 
+    def is_policy_confined(policy: str) -> str:
+        return " && ".join(
+            f"{policy}.spec.?{direction}.orValue([]).all(rule, {is_rule_confined(field)})"
+            for direction, field in _PEER_FIELDS.items()
+        )
+
+    # Finalizers and marks such as `fairlead.dev/prune` would remain when an admin's manifest takes over the name.
+    has_no_marks = " && ".join(
+        f"object.metadata.?{field}.orValue({{}}).all(key, !key.matches('(?i)^fairlead'))"
+        for field in ("annotations", "labels")
+    )
     patches = " + ".join(
         f"object.spec.?{direction}.orValue([]).transformList(index, rule, !({is_rule_confined(field)}), "
         f"JSONPatch{{op: 'add', path: '/spec/{direction}/' + string(index) + '/{field}', "
         "value: [{'podSelector': {}}]})"
-        for direction, field in _PEER_FIELDS.items()
-    )
-    are_rules_confined = " && ".join(
-        f"object.spec.?{direction}.orValue([]).all(rule, {is_rule_confined(field)})"
         for direction, field in _PEER_FIELDS.items()
     )
     name = "fairlead-tenant-network-policies"
@@ -170,7 +178,19 @@ def _build_network_policy_rules() -> Iterator[Document]:
             f"(object == null ? oldObject : object).metadata.name != '{ISOLATION_POLICY}'",
             "this NetworkPolicy is managed by Fairlead; choose another name",
         ),
-        (f"object == null || ({are_rules_confined})", "a tenant's NetworkPolicies can select only its own pods"),
+        (
+            f"oldObject == null || ({is_policy_confined('oldObject')} && "
+            f"!('{OWNER}' in oldObject.metadata.?annotations.orValue({{}})))",
+            "this NetworkPolicy belongs to a cluster admin; choose another name",
+        ),
+        (
+            f"object == null || ({is_policy_confined('object')})",
+            "a tenant's NetworkPolicies can select only its own pods",
+        ),
+        (
+            f"object == null || (size(object.metadata.?finalizers.orValue([])) == 0 && {has_no_marks})",
+            "a tenant's NetworkPolicies cannot have finalizers, or Fairlead's annotations and labels; remove them",
+        ),
         when=IS_NOT_CLUSTER_ADMIN,
     )
 

@@ -12,7 +12,7 @@ from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig, Ten
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.pools import list_runtimes
 from fairlead_controller.plan.desired.addons import admission
-from fairlead_controller.plan.desired.addons.tenant_rules import IS_NOT_CLUSTER_ADMIN
+from fairlead_controller.plan.desired.addons.tenant_rules import IS_NOT_CLUSTER_ADMIN, TENANT_LABEL
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_wire.errors import Problem
@@ -36,6 +36,14 @@ _VALUE_SIZES = {
     "configmaps": {"data": "size(bytes(value))", "binaryData": _BASE64_SIZE},
 }
 """A CEL expression for the bytes in one value, by resource and field."""
+_MAX_EVENT_KIB = 16
+_EVENT_FIELDS = {
+    "": ("message reportingComponent source.?component source.?host", "involvedObject"),
+    "events.k8s.io": ("note reportingController deprecatedSource.?component deprecatedSource.?host", "regarding"),
+}
+"""The text fields and the subject of an Event, which have different names in each API group."""
+_COMMON_EVENT_FIELDS = "reason action type reportingInstance metadata.?name metadata.?generateName"
+_REFERENCE_FIELDS = "apiVersion kind namespace name uid resourceVersion fieldPath"
 
 
 def get_scratch_quota(tenant: Tenant, edition: Edition) -> str:
@@ -49,7 +57,9 @@ def build_labels(tenant: Tenant, edition: Edition) -> dict[str, str]:
     """Return the labels that subject a tenant's namespace to the policies."""
     if edition < Edition.TENANT_MEMBERS:
         return {}
-    labels = {_PRIORITIES: "listed"}
+    labels = {}
+    if tenant.priority_classes != UNLIMITED:
+        labels[_PRIORITIES] = "listed"
     if tenant.max_object_size != UNLIMITED:
         labels[_OBJECT_SIZE_LABEL] = tenant.max_object_size or DEFAULT_OBJECT_SIZE
     if tenant.bandwidth:
@@ -61,7 +71,9 @@ def build_labels(tenant: Tenant, edition: Edition) -> dict[str, str]:
 
 def build_annotations(tenant: Tenant) -> dict[str, str]:
     """Return the annotations of a tenant's namespace that the policies read."""
-    return {_PRIORITIES: ",".join(tenant.priority_classes)} if tenant.priority_classes else {}
+    if not tenant.priority_classes or tenant.priority_classes == UNLIMITED:
+        return {}
+    return {_PRIORITIES: ",".join(tenant.priority_classes)}
 
 
 def build_policies(edition: Edition) -> Iterator[Document]:
@@ -69,6 +81,7 @@ def build_policies(edition: Edition) -> Iterator[Document]:
     if edition >= Edition.TENANT_MEMBERS:
         yield from _build_priority_policy()
         yield from _build_size_policies()
+        yield from _build_event_policies()
         yield from _build_bandwidth_policies()
         yield from _build_user_namespace_policies()
 
@@ -140,6 +153,35 @@ def _build_size_policies() -> Iterator[Document]:
                 "split the data, or ask a cluster admin to raise `maxObjectSize` in the cluster spec",
             ),
             when=IS_NOT_CLUSTER_ADMIN,
+        )
+
+
+def _build_event_policies() -> Iterator[Document]:
+    """Limit the size of the Events that members and their service accounts write. Kubernetes limits few fields."""
+    is_from_tenant = (
+        "(!request.userInfo.username.startsWith('system:') || "
+        "request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':')) && "
+        f"{IS_NOT_CLUSTER_ADMIN}"
+    )
+    for group, (own_fields, subject) in _EVENT_FIELDS.items():
+        fields = [*own_fields.split(), *_COMMON_EVENT_FIELDS.split()]
+        fields += (f"{reference}.?{field}" for reference in (subject, "related") for field in _REFERENCE_FIELDS.split())
+        texts = (
+            "[" + ", ".join(f"string(object.?{field}.orValue(''))" for field in fields) + "]",
+            "object.metadata.?annotations.orValue({}).transformList(key, value, key + value)",
+            "object.metadata.?labels.orValue({}).transformList(key, value, key + value)",
+            "object.metadata.?finalizers.orValue([])",
+            "object.metadata.?ownerReferences.orValue([]).map(o, o.apiVersion + o.kind + o.name + o.uid)",
+        )
+        size = " + ".join(f"{items}.map(text, size(bytes(text))).sum()" for items in texts)
+        yield from admission.build_validating_policy(
+            f"fairlead-tenant-size-of-{'events' if group else 'core-events'}",
+            admission.build_match_constraints("events", group, label=TENANT_LABEL),
+            (
+                f"{size} <= {_MAX_EVENT_KIB * 1024}",
+                f"a tenant's Event can have at most {_MAX_EVENT_KIB} KiB of text; shorten its message or annotations",
+            ),
+            when=is_from_tenant,
         )
 
 

@@ -11,7 +11,9 @@ from ipaddress import IPv4Network, IPv6Interface, IPv6Network, collapse_addresse
 
 from fairlead_controller.model import addons
 from fairlead_controller.model.cluster_spec import Cidr, ClusterConfig, Tenant
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.node import Node
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import (
     GLOBAL_UNICAST,
@@ -150,12 +152,14 @@ def _build_resource_quota(tenant: Tenant) -> dict[str, str]:
 
 
 def _build_object_count_quota(tenant: Tenant, edition: Edition) -> dict[str, str]:
-    """Return the object count limits that `Edition.STRICTER_ADDONS` adds to a tenant's ResourceQuota."""
+    """Return the object count limits that later editions add to a tenant's ResourceQuota."""
     if edition < Edition.STRICTER_ADDONS:
         return {}
     limit = max(1, tenant.pods) * OBJECTS_PER_POD
     limits = dict.fromkeys(_ALSO_COUNTED.split(), limit)
     limits |= dict.fromkeys(_REVISIONS.split(), limit * REVISIONS_PER_WORKLOAD)
+    if edition >= Edition.TENANT_MEMBERS:
+        limits["networkpolicies.networking.k8s.io"] = limit
     return {f"count/{resource}": str(count) for resource, count in limits.items()}
 
 
@@ -176,7 +180,7 @@ def _list_cluster_networks(cluster: ClusterContext, nodes: Sequence[NodeContext]
     return _collapse_networks(networks)
 
 
-def _list_ipv6_addresses(nodes: Sequence[NodeContext]) -> Iterator[IPv6Interface]:
+def _list_ipv6_addresses(nodes: Sequence[NodeContext | Node]) -> Iterator[IPv6Interface]:
     for node in nodes:
         yield from map(IPv6Interface, filter(None, (node.facts.ipv6_address, *node.facts.ipv6_addresses)))
 
@@ -197,16 +201,39 @@ def _build_internet_blocks(
         yield from _build_ip_block(GLOBAL_UNICAST, (*TUNNEL_NETWORKS, *subnets, *cluster_networks))
 
 
-def _build_site_rules(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
-    """Yield the egress rule for the ingress ports of the nodes, to which the cluster's public hostnames resolve."""
-    if cluster.cluster.edition < Edition.TENANT_MEMBERS or not addons.has_ingress_host_ports(cluster.spec.spec):
-        return
+def list_site_addresses(cluster: Cluster, nodes: Sequence[NodeContext | Node]) -> Sequence[Cidr]:
+    """Return the addresses whose ports 80 and 443 lead to Traefik, or none if the edition keeps tenants from them."""
     spec = cluster.spec.spec
+    if cluster.edition < Edition.TENANT_MEMBERS or not addons.has_ingress_host_ports(spec):
+        return []
     hosts = [spec.control_plane.address, *(item for node in nodes for item in (node.address, *node.facts.addresses))]
     networks: list[Cidr] = [ip_network(address) for address in hosts if address]
     if spec.network.is_dual_stack:
         networks += (IPv6Network(address.ip) for address in _list_ipv6_addresses(nodes))
-    if networks:  # A rule without peers would allow every address.
+    return networks
+
+
+def list_trusting_settings(spec: ClusterConfig, addresses: Sequence[Cidr]) -> list[str]:
+    """Return the ingress settings that trust one of the nodes' addresses.
+
+    A pod's connection to another node is masqueraded, so Traefik would trust the tenant's pods too.
+    """
+    ingress = spec.addons.ingress
+    if ingress is None:
+        return []
+    settings = {f"allowLists.{name}": cidrs for name, cidrs in ingress.allow_lists.items()}
+    settings |= {"trustedProxies": ingress.trusted_proxies, "proxyProtocol": ingress.proxy_protocol}
+    return [
+        name
+        for name, cidrs in settings.items()
+        if any(address.network_address in cidr for cidr in cidrs for address in addresses)
+    ]
+
+
+def _build_site_rules(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
+    """Yield the egress rule for the ingress ports of the nodes, to which the cluster's public hostnames resolve."""
+    networks = list_site_addresses(cluster.cluster, nodes)
+    if networks and not list_trusting_settings(cluster.spec.spec, networks):  # No peers would allow every address.
         yield {
             "to": [{"ipBlock": {"cidr": str(network)}} for network in _collapse_networks(networks)],
             "ports": [{"port": port, "protocol": "TCP"} for port in (80, 443)],
