@@ -108,7 +108,13 @@ def test_container_gets_a_scratch_limit_that_reserves_no_disk(api, namespace, li
 
 @pytest.mark.parametrize(
     ("namespace", "name", "is_rejected"),
-    [("shop", "batch", False), ("shop-staging", "batch", False), ("shop", "urgent", True), ("strict", "batch", True), ("old", "urgent", False)],
+    [
+        ("shop", "batch", False),
+        ("shop-staging", "batch", False),
+        ("shop", "urgent", True),
+        ("strict", "batch", True),
+        ("old", "urgent", False),
+    ],
 )
 def test_pod_can_use_only_a_listed_priority_class(api, namespace, name, is_rejected):
     message = get_rejection(create(api, namespace, "pods", build_pod(priorityClassName=name)))

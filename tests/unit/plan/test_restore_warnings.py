@@ -6,6 +6,7 @@ import pytest
 
 from fairlead_controller.api.actions.restore.image_builds import list_lost_images
 from fairlead_controller.api.actions.restore.preview import PlannedRestore, build_preview
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.operations.restore.restore_requests import plan_restore
@@ -47,3 +48,9 @@ def test_preview_names_the_lost_images_of_addons_and_pools(spec, name, is_needed
 def test_preview_in_a_drill_names_the_shared_file_system(is_drill):
     cluster = build_cluster(addons={"sharedStorage": {"path": "/mnt/shared"}})
     assert any("/mnt/shared" in effect for effect in list_effects(cluster, is_drill=is_drill)) is is_drill
+
+
+@pytest.mark.parametrize(("edition", "count"), [(Edition.RECORDED_VERSIONS, 1), (LATEST_EDITION, 0)])
+def test_preview_warns_if_private_images_can_lose_their_admission_policy(edition, count):
+    cluster = replace(build_cluster(tenants={"shop": {}}), edition=edition)
+    assert len(list_effects(cluster, has_tenant_images=True)) == len(list_effects(cluster)) + count

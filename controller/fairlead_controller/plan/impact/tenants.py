@@ -13,7 +13,12 @@ from fairlead_controller.model.cluster_spec import UNLIMITED, Tenant
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
-from fairlead_controller.plan.desired.addons.tenant_access import ISOLATION_POLICY, READER_ROLE, READERS_BINDING, is_confined
+from fairlead_controller.plan.desired.addons.tenant_access import (
+    ISOLATION_POLICY,
+    READER_ROLE,
+    READERS_BINDING,
+    is_confined,
+)
 from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH, get_scratch_quota
 from fairlead_controller.plan.desired.addons.tenant_rules import (
     ADMINS_BINDING,
@@ -77,9 +82,7 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
     changed = {
         name: namespace
         for name, namespace in after.items()
-        if gets_new_rules
-        or name in gained
-        or _omit_admins(namespace.settings) != _omit_admins(before[name].settings)
+        if gets_new_rules or name in gained or _omit_admins(namespace.settings) != _omit_admins(before[name].settings)
     }
     if changed:
         yield _build_tenant_check(

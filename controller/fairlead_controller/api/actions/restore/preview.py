@@ -16,7 +16,7 @@ from fairlead_controller.backups.secret_keys import SnapshotKeys
 from fairlead_controller.model.addons import SHARED_STORAGE, get_enabled_addons
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.edition import list_edition_changes
+from fairlead_controller.model.edition import Edition, list_edition_changes
 from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.formatting import choose_verb, join_names
@@ -45,6 +45,7 @@ class PlannedRestore:
     rebuilt_images: tuple[str, ...] = ()
     lost_images: tuple[str, ...] = ()
     is_drill: bool = False
+    has_tenant_images: bool = False
 
     @cached_property
     def restored_state(self) -> ClusterState:
@@ -104,6 +105,7 @@ def build_preview(
             *_describe_drill(planned),
             *_describe_data_effects(planned),
             *_describe_lost_images(planned),
+            *_describe_tenant_images(planned),
             *(describe_key_effects(planned.state, planned.keys) if planned.keys else ()),
             *(_describe_volume_effects(changes) if changes is not None else ()),
             *(_describe_access_effects(changes) if changes is not None else ()),
@@ -179,6 +181,16 @@ def _describe_lost_images(planned: PlannedRestore) -> Iterator[str]:
         yield (
             f"The fleet's registry is missing {', '.join(planned.lost_images)}. The add-ons and nodes that use these "
             "images cannot start on new servers. Run `fairlead bundle create` and `fairlead bundle import` first."
+        )
+
+
+def _describe_tenant_images(planned: PlannedRestore) -> Iterator[str]:
+    """Yield a warning if the admission policy for private images is only in the data that the snapshot replaces."""
+    cluster = planned.restored
+    if planned.has_tenant_images and cluster.spec.spec.tenants and cluster.edition < Edition.TENANT_MEMBERS:
+        yield (
+            "The snapshot may not have the admission policy that keeps tenants from running the pushed images of "
+            "other tenants, and the cluster's revision does not create it. Run `fairlead apply` after the restore."
         )
 
 

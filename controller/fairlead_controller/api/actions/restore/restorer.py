@@ -38,6 +38,7 @@ from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.restore import progress, restore_members, restore_requests, restore_versions
 from fairlead_controller.volumes.drill import is_drill
 from fairlead_wire.errors import Invalid, Missing, Refused
+from fairlead_wire.images.tenant_names import TENANT_DOMAIN
 from fairlead_wire.reasons import Reason
 
 T = TypeVar("T")
@@ -201,6 +202,8 @@ class Restorer:
         if planned.record is None:
             return build_preview(planned, None)
         changes, effects = await compare_with_cluster(self._deps, planned, planned.record)
+        hosts = (reference.partition("/")[0] for reference in self._deps.images.expected.tags)
+        planned = replace(planned, has_tenant_images=any(host.endswith(TENANT_DOMAIN) for host in hosts))
         return build_preview(planned, changes, effects)
 
     async def _plan(
