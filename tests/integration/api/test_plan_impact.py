@@ -199,8 +199,8 @@ def test_existing_tenant_stays_unlimited_after_an_upgrade_and_an_undo(fairlead, 
     agent.objects = {"deployments": [make_deployment("team/web", priorityClassName="urgent")]}
     for _ in range(2):
         first = plan()
-        assert [impact["kind"] for impact in first["impacts"]] == ["workload-rejected"]
-        assert any("`scratch`" in note for note in first["notes"])
+        assert first["impacts"] == []
+        assert all(any(key in note for note in first["notes"]) for key in ("`scratch`", "`priorityClasses`"))
         assert fairlead("apply", "-f", "cluster.yaml").code == 0
         assert plan()["unchanged"]
         assert "spec.tenants.team.scratch" in fairlead("cluster", "show", "lab", "-o", "json").out

@@ -46,7 +46,7 @@ def test_ingress_without_a_service_has_no_key(spec):
 def list_reserved(ingress, old, new):
     namespaces = [{"metadata": {"name": name}} for name in ("shop", "shop-admin")]
     objects = {"ingresses": [ingress], "namespaces": namespaces}
-    checks = (check for check in plan_checks(old, new) if "namespaces" in check.resources)
+    checks = (check for check in plan_checks(old, new) if check.resources == ("ingresses", "namespaces"))
     return [(impact.kind, impact.subject) for check in checks for impact in check.find(objects)]
 
 
