@@ -371,3 +371,14 @@ def test_a_members_backups_replace_only_each_other(simulate, schedule):
         assert oldest.id == original
 
     simulate(test)
+
+
+def test_each_backup_of_a_group_records_whether_it_is_a_follow_up(simulate):
+    async def test(user):
+        await user.submit([replace(item, is_follow_up=item.is_partner) for item in await user.plan_backup()])
+        await user.finish_volume()
+        for record in (await user.open_planner()).inventory.repositories:
+            is_partner = record.volume.claim != CLAIM
+            assert [(item.is_from_member, item.is_follow_up) for item in record.backups] == [(is_partner, is_partner)]
+
+    simulate(test, has_log=True)

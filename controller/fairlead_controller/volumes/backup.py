@@ -27,7 +27,10 @@ _log = structlog.get_logger(__name__)
 
 
 async def back_up_group(
-    sources: Sequence[BackupSource], max_freeze_seconds: int, is_from_member: bool = False
+    sources: Sequence[BackupSource],
+    max_freeze_seconds: int,
+    is_from_member: bool = False,
+    follow_ups: Collection[str] = (),
 ) -> list[VolumeBackup | Refused]:
     """Create and record a backup of each volume. An error is returned only for a claim that was tried alone."""
     access = sources[0].repository.access
@@ -35,7 +38,7 @@ async def back_up_group(
     # Without an annotation, the container of a pod's command depends on the volume.
     writers = {(pod.uid, pod.container_id): pod for source in sources for pod in source.writers}
     exempt = await run_commands(access, sources[0].volume, writers.values())
-    group = _GroupBackup(access, sources, exempt, max_freeze_seconds, started_at, is_from_member)
+    group = _GroupBackup(access, sources, exempt, max_freeze_seconds, started_at, is_from_member, follow_ups)
     try:
         return list(await group.back_up(sources))
     except Refused as error:
@@ -52,7 +55,7 @@ async def back_up_group(
 
 @dataclass(frozen=True)
 class _GroupBackup:
-    """`exempt` has the UIDs of the pods whose pre-backup command has run."""
+    """`exempt` has the UIDs of the pods whose pre-backup command has run. `follow_ups` has claims."""
 
     access: ClusterAccess
     members: Sequence[BackupSource]
@@ -60,6 +63,7 @@ class _GroupBackup:
     max_freeze_seconds: int
     started_at: float
     is_from_member: bool
+    follow_ups: Collection[str]
 
     async def back_up(self, sources: Sequence[BackupSource]) -> list[VolumeBackup]:
         """Back up some or all members together. No backup is recorded before all are uploaded."""
@@ -68,6 +72,7 @@ class _GroupBackup:
         group = clock.random_bytes(8).hex()
         backups = []
         for source, snapshot in zip(sources, snapshots, strict=True):
+            is_follow_up = source.volume.claim in self.follow_ups
             backup = replace(
                 snapshot,
                 method=self._choose_method(source),
@@ -76,7 +81,8 @@ class _GroupBackup:
                 frozen_seconds=frozen_seconds,
                 generation=source.generation,
                 group=group,
-                is_from_member=self.is_from_member,
+                is_from_member=self.is_from_member or is_follow_up,
+                is_follow_up=is_follow_up,
                 partners=tuple(other.volume.claim for other in self.members if other is not source),
             )
             backups.append(await source.repository.record_backup(source.volume, backup))

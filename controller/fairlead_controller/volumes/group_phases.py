@@ -84,7 +84,9 @@ class GroupRunner:
                 await BackupSource.open(repository, runner.operation.target, runner.operation.node)
                 for runner, repository in zip(runners, repositories, strict=True)
             ]
-            outcomes = await back_up_group(sources, settings.max_freeze_seconds, bool(runners[0].operation.tenant))
+            is_from_member = bool(runners[0].operation.tenant)
+            follow_ups = {runner.operation.claim for runner in runners if runner.operation.is_follow_up}
+            outcomes = await back_up_group(sources, settings.max_freeze_seconds, is_from_member, follow_ups)
         for runner, source, outcome in zip(runners, sources, outcomes, strict=True):
             operation = replace(runner.operation, node=source.node)
             if isinstance(outcome, FairleadError):

@@ -69,7 +69,7 @@ from fairlead_controller.volumes.repository import ResticRepository
 from fairlead_controller.volumes.requests import VolumePlanner
 from fairlead_controller.volumes.rest_server import Grant
 from fairlead_controller.volumes.tenant_errors import rewrite_error
-from fairlead_controller.volumes.tenant_limits import check_request_allowed
+from fairlead_controller.volumes.tenant_limits import check_backups_cancelable, check_request_allowed
 from fairlead_controller.volumes.tenant_scope import TenantVolumes
 from fairlead_controller.volumes.usage import VolumeUsageMonitor
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
@@ -227,6 +227,8 @@ class VolumeManager:
                     _check_plan_current(stored, cluster, operation, others, self._deps.clock.now())
                     for backup in (item for item in others if item.action is VolumeAction.BACKUP):
                         backups |= {item.id: item for item in list_group(existing, backup) if item.is_running}
+            if tenant:
+                check_backups_cancelable(backups.values())
             return (
                 []
                 if validate_only
@@ -475,7 +477,15 @@ class VolumeManager:
             causes = [due[item.claim] for item in group if item.claim in due]
             needs_window = all(cause.needs_window for cause in causes)
             tenant = causes[0].tenant if all(cause.tenant for cause in causes) else ""
-            scheduled = [replace(item, needs_window=needs_window, tenant=tenant) for item in group]
+            is_in_tenant = group[0].target.namespace in planner.access.state.cluster.spec.spec.tenant_namespaces
+            scheduled = []
+            for item in group:
+                is_due = item.claim in due and not due[item.claim].tenant
+                is_early = not is_due and volume_schedule.has_recent_backup(
+                    planner.inventory, item.target, schedule, now
+                )
+                is_follow_up = bool(tenant) or (is_in_tenant and is_early)
+                scheduled.append(replace(item, needs_window=needs_window, tenant=tenant, is_follow_up=is_follow_up))
             await self.submit(scheduled, planner.access.state)
 
     async def measure(self, cluster: Cluster) -> None:

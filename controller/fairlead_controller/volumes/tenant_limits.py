@@ -55,6 +55,16 @@ def check_request_allowed(group: Sequence[VolumeOperation], existing: Iterable[V
         )
 
 
+def check_backups_cancelable(backups: Iterable[VolumeOperation]) -> None:
+    """Raise `Refused` if a member's restore or undo would cancel an admin's backup. The schedule repeats its own."""
+    if backup := next((item for item in backups if item.is_from_admin), None):
+        raise ClaimRefused(
+            f"A fleet admin's backup of volume {backup.claim} is in progress.",
+            "Run `fairlead volume ls --wait`, and try again.",
+            Reason.OPERATION_IN_PROGRESS,
+        )
+
+
 def check_backup_quota(inventory: VolumeInventory, storage: str) -> None:
     """Raise `Refused` if the members' backups in a tenant's inventory have reached the limit for its storage quota."""
     backups = (backup for record in inventory.repositories for backup in record.backups if backup.is_from_member)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from posixpath import basename
 
 from fairlead_controller.model.backups.volumes import Namespace, VolumeInventory, VolumeOperation, VolumeRepository
 from fairlead_controller.volumes.cluster_access import ClusterAccess
@@ -35,15 +36,21 @@ class TenantVolumes:
         """Return the tenant's part of an inventory. A released directory has no known owner, and is left out."""
         listed = {item.name for item in inventory.namespaces if self.namespaces.get(item.name) == item}
         records = (item for item in inventory.repositories if item.volume.namespace in self.namespaces)
+        volumes = tuple(item for item in inventory.volumes if item.namespace in listed)
+        unsupported = tuple(item for item in inventory.unsupported if item.claim.partition("/")[0] in listed)
+        # A claim can name any PersistentVolume, including one of an earlier namespace with the same name.
+        directories = {f"{item.name}_{item.claim.replace('/', '_')}" for item in unsupported}
+        directories -= inventory.released_directories
+        directories |= {basename(item.path) for item in volumes}
         return VolumeInventory(
-            volumes=tuple(item for item in inventory.volumes if item.namespace in listed),
+            volumes=volumes,
             repositories=tuple(map(self._select_backups, records)),
             operations=self.select_operations(inventory.operations),
             cluster_error=inventory.cluster_error and "Cannot list the cluster's volumes.",
             bucket_error=inventory.bucket_error and "The backup storage is unavailable, or is not configured.",
-            unsupported=tuple(item for item in inventory.unsupported if item.claim.partition("/")[0] in listed),
+            unsupported=unsupported,
             listed_at=inventory.listed_at,
-            directories=inventory.directories,  # only those of the selected volumes get a claim
+            directories=tuple(item for item in inventory.directories if item.name in directories),
             namespaces=tuple(self.namespaces.values()),
         )
 

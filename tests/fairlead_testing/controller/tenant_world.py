@@ -58,6 +58,7 @@ class TenantWorld(World):
             volume: replace(BACKUP, id=str(number) * 64, namespace_uid=f"uid-{volume.namespace}")
             for number, volume in enumerate((DATA, STAGING, LEDGER, GONE), 1)
         }
+        self.pending_claims: list[Any] = []
         self.admission: Exception | dict[str, object] = {}
         patch.setattr(ClusterAccess, "list_claims", list_claims)
         patch.setattr(ClusterAccess, "list_objects", lambda _, resource, *__: resolve(self._list(resource)))
@@ -111,4 +112,6 @@ class TenantWorld(World):
                 persistent["status"] = {"phase": "Released"}
             else:
                 objects["persistentvolumeclaims"].append(claim)
+        for claim in self.pending_claims:
+            objects["persistentvolumeclaims"].append(claim | {"metadata": claim["metadata"] | {"uid": "pending"}})
         return objects.get(resource, [])

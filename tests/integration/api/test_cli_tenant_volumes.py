@@ -13,8 +13,11 @@ import pytest
 
 from fairlead.api.v1 import volumes_pb2, volumes_pb2_grpc
 from fairlead_cli.commands import volume_changes
+from fairlead_controller.model.backups.volumes import Volume, VolumeAction
+from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.volumes import tenant_limits
 from fairlead_controller.volumes.catalog import VolumeCatalog
+from fairlead_controller.volumes.objects import build_claim
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.tenant_world import (
@@ -187,3 +190,55 @@ def test_members_cannot_flood_the_queue_the_disks_or_the_bucket(
     world.stored[GONE] = replace(world.stored[GONE], size=200 << 30, is_from_member=True)
     world.member("backup shop-staging/data").expect_error("storage quota")
     world.admin("backup shop-staging/data")
+
+
+def test_members_restore_waits_for_an_admins_backup(world: TenantWorld) -> None:
+    world.errors["back-up"] = Unreachable(FAULT)
+    world.admin("backup shop/data --no-wait")
+    before = world.list_operations()
+    world.member("restore data -y").expect_error("in progress")
+    assert world.list_operations() == before
+
+    world.read("backup shop-staging/data --no-wait")
+    world.read("restore shop-staging/data -y")
+
+
+@pytest.mark.parametrize("foreign", [LEDGER, GONE])
+def test_a_claim_that_names_a_foreign_volume_shows_nothing_of_it(world: TenantWorld, foreign: Volume) -> None:
+    world.pending_claims.append(build_claim(replace(foreign, claim="shop/peek")))
+    [claim] = world.read("ls")["unsupported_volumes"]
+    assert (claim["claim"], claim["usage"]["used_bytes"]) == ("shop/peek", 0)
+
+
+def test_member_gets_no_admins_command_for_an_unsupported_claim(world: TenantWorld) -> None:
+    world.pending_claims.append(build_claim(create_volume("shop/lost", 5)))
+    result = world.member("ls lost")
+    result.expect_error("not backed up")
+    assert "kubectl get pv" not in result.err
+
+
+def start_due_backups(world: TenantWorld, beside: ThreadedServer) -> dict[str, bool]:
+    """Run a daily schedule once. Return whether the backup of each claim is a follow-up."""
+    now = beside.server.deps.clock.now()
+    beside.do(beside.server.deps.volumes._start_due_backups("lab", VolumeBackupSettings(interval="24h"), (), now))
+    return {item.claim: item.is_follow_up for item in world.list_operations() if item.action is VolumeAction.BACKUP}
+
+
+def test_the_backup_after_a_members_restore_is_a_follow_up(world: TenantWorld, beside: ThreadedServer) -> None:
+    world.read("restore data -y")
+    world.errors["back-up"] = Unreachable(FAULT)
+    beside.server.ahead += 120
+    assert start_due_backups(world, beside) == {DATA.claim: True}
+    world.read("undo data -y")
+
+
+@pytest.mark.parametrize(("age_hours", "is_follow_up"), [(2, True), (13, False)])
+def test_a_new_claim_does_not_replace_its_partners_recent_backups(
+    world: TenantWorld, beside: ThreadedServer, age_hours: int, is_follow_up: bool
+) -> None:
+    world.volumes.append(create_volume("shop/new", 5))
+    created_at = time.time() - age_hours * 3600
+    world.stored[DATA] = replace(world.stored[DATA], partners=("shop/new",), created_at=created_at)
+    world.errors["back-up"] = Unreachable(FAULT)
+    assert start_due_backups(world, beside) == {"shop/new": False, DATA.claim: is_follow_up}
+    world.read("restore data -y")  # unlike an admin's backup, a scheduled one is repeated

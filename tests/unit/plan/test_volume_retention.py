@@ -159,3 +159,10 @@ def test_unverified_or_empty_backups_do_not_use_up_the_daily_backups(fields):
     bad = [build_backup(hour, **fields) for hour in (72, 48)]
     settings = VolumeBackupSettings(retention=1, keepDaily=2, keepWeekly=0, keepMonthly=0)
     assert set(list_expired_backups([*bad, *good], settings)).isdisjoint(good)
+
+
+def test_follow_up_backups_replace_only_each_other():
+    manual = [replace(build_backup(hour), is_from_member=True) for hour in range(5, 0, -1)]
+    follow_ups = [replace(build_backup(hour), is_from_member=True, is_follow_up=True) for hour in range(10, 5, -1)]
+    backups = [*follow_ups, *manual, build_backup(0)]
+    assert list_expired_backups(backups, VolumeBackupSettings(retention=1)) == follow_ups[2:]

@@ -72,3 +72,10 @@ def test_a_backup_that_a_member_causes_counts_as_the_members(cause):
     inventory = model.VolumeInventory((VOLUME,), (model.VolumeRepository("", VOLUME, (GOOD,)),), operations)
     scheduled = plan_next_backup(inventory, VOLUME, SETTINGS, now=300)
     assert (scheduled.due_at, scheduled.tenant) == (260, "shop")
+
+
+def test_a_members_failure_does_not_postpone_the_schedule():
+    operations = (replace(FAILED, failures=9, tenant="shop"),)
+    inventory = model.VolumeInventory((VOLUME,), (model.VolumeRepository("", VOLUME, (GOOD,)),), operations)
+    scheduled = plan_next_backup(inventory, VOLUME, SETTINGS, now=300)
+    assert (scheduled.due_at, scheduled.tenant) == (1100, "")

@@ -85,7 +85,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         if selected:
             unsupported = [item for item in unsupported if item.claim == selected]
             if selected not in claims:
-                causes = describe_unsupported(unsupported) or [f"Volume {selected} not found in cluster {cluster}."]
+                describe = describe_unsupported_to_member if tenant else describe_unsupported
+                causes = describe(unsupported) or [f"Volume {selected} not found in cluster {cluster}."]
                 raise Missing(" ".join((*causes, *warnings)), _LIST_HINT, reason=Reason.VOLUME_NOT_FOUND)
             claims = {selected}
 

@@ -13,6 +13,7 @@ from fairlead_wire.protocol.volumes import COPY_NAME_LENGTH
 PREVIOUS_PREFIX = "before-"
 STAGED_PREFIX = "staged-"
 EMPTY_FINGERPRINT = "0"
+_CONTROLLER = "fairlead"
 
 
 def get_directory_id(root: str, name: str) -> str:
@@ -102,6 +103,8 @@ class VolumeBackup:
     namespace_uid: str = ""
     is_from_member: bool = False
     """Whether a tenant's member caused the backup. It then neither replaces nor postpones a scheduled backup."""
+    is_follow_up: bool = False
+    """Whether a member caused the backup without requesting it. It then replaces no manual backup either."""
 
 
 @dataclass(frozen=True)
@@ -235,6 +238,7 @@ class VolumeOperation:
     - `tenant`: the tenant whose member caused the operation, or empty for an admin and the schedule.
     - `tenant_error`: the text of `error` for members, if one is known.
     - `pauses_tenant`: an admin has canceled this operation of a member.
+    - `is_follow_up`: the schedule started this backup only because of a member's action.
     """
 
     id: str
@@ -254,7 +258,7 @@ class VolumeOperation:
     failed_phase: VolumePhase | None = None
     created_at: float = 0.0
     updated_at: float = 0.0
-    principal: str = "fairlead"
+    principal: str = _CONTROLLER
     lineage: str = ""
     verified_backup_id: str = ""
     skips_damaged: bool = False
@@ -265,6 +269,12 @@ class VolumeOperation:
     tenant: str = ""
     tenant_error: str = ""
     pauses_tenant: bool = False
+    is_follow_up: bool = False
+
+    @property
+    def is_from_admin(self) -> bool:
+        """Whether a user who is not a tenant's member requested the operation."""
+        return not self.tenant and self.principal != _CONTROLLER
 
     @property
     def installed_generation(self) -> int:

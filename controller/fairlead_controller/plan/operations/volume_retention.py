@@ -18,15 +18,20 @@ SETTLING_DAYS = 7
 MIN_SHRINK_BYTES = 1024**2
 """A smaller loss is normal for a volume with only a few state files."""
 MEMBER_RETENTION = 5
-"""The number of a volume's backups that are kept from those that a tenant's members have caused."""
+"""The number of a volume's backups that are kept from those that a tenant's members have requested."""
+FOLLOW_UP_RETENTION = 2
+"""The same for the backups that members have caused without a request, as with a restore."""
 
 
 def list_expired_backups(backups: Sequence[VolumeBackup], settings: VolumeBackupSettings | None) -> list[VolumeBackup]:
     """Return the backups that no rule keeps. `backups` is in the repository's order, newest first.
 
-    The backups of a tenant's members replace only each other. Without a schedule, no other backups expire.
+    Members' manual backups replace only each other, and so do follow-ups. Without a schedule, no others expire.
     """
-    expired = _list_expired([backup for backup in backups if backup.is_from_member], MEMBER_RETENTION, (0, 0, 0))
+    manual = [backup for backup in backups if backup.is_from_member and not backup.is_follow_up]
+    follow_ups = [backup for backup in backups if backup.is_follow_up]
+    expired = _list_expired(manual, MEMBER_RETENTION, (0, 0, 0))
+    expired += _list_expired(follow_ups, FOLLOW_UP_RETENTION, (0, 0, 0))
     if settings:
         others = [backup for backup in backups if not backup.is_from_member]
         expired += _list_expired(others, settings.retention, settings.kept_periods)

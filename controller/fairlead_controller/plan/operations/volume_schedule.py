@@ -4,8 +4,10 @@ A backup is due one interval after the newest verified backup, or after a growin
 starts only while the window is open. The exception is the first attempt after a restore, undo or move: until then,
 the newest backup can have the contents that the user rejected, and the loss of the node would bring them back.
 
-The backups of a tenant's members do not postpone the schedule. A backup that follows a member's restore, or repeats a
-member's failed backup, counts as the member's. Members therefore cannot cause the expiry of scheduled backups.
+The backups of a tenant's members do not postpone the schedule, even if they fail. A backup that follows a member's
+restore, or repeats a member's failed backup, is a *follow-up*, which replaces only other follow-ups. So is the early
+backup of a tenant's volume whose partner is due, because a member can add a new claim to a pod at any time. By changing
+pods, members can therefore at most double the rate at which a volume's scheduled backups expire.
 """
 
 from __future__ import annotations
@@ -66,11 +68,28 @@ def plan_next_backup(
             return ScheduledBackup(
                 volume.claim, change.updated_at + STARTUP_SECONDS, needs_window=False, tenant=change.tenant
             )
-    if failure:
-        delay = min(interval, RETRY_SECONDS * (1 << min(failure.failures, 20)))
-        return ScheduledBackup(
-            volume.claim, _add_delay(failure.updated_at, delay, settings.daily_window), tenant=failure.tenant
-        )
+    regular = _plan_regular_backup(inventory, volume, settings, now)
+    if failure is None:
+        return regular
+    delay = min(interval, RETRY_SECONDS * (1 << min(failure.failures, 20)))
+    retry_at = _add_delay(failure.updated_at, delay, settings.daily_window)
+    if failure.tenant and regular.due_at <= retry_at:
+        return regular
+    return ScheduledBackup(volume.claim, retry_at, tenant=failure.tenant)
+
+
+def has_recent_backup(inventory: VolumeInventory, volume: Volume, settings: VolumeBackupSettings, now: float) -> bool:
+    """Return whether a scheduled or an admin's backup is less than half an interval old.
+
+    Of two partners with different due times, one has an older backup when the other is due. Their times then merge.
+    """
+    return now - _find_backup_time(inventory, volume, now, counts_members=False) < settings.interval_seconds / 2
+
+
+def _plan_regular_backup(
+    inventory: VolumeInventory, volume: Volume, settings: VolumeBackupSettings, now: float
+) -> ScheduledBackup:
+    interval = settings.interval_seconds
     backed_up_at = _find_backup_time(inventory, volume, now, counts_members=False)
     if backed_up_at > -inf:
         return ScheduledBackup(volume.claim, _add_delay(backed_up_at, interval, settings.daily_window))

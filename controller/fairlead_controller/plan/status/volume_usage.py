@@ -39,7 +39,8 @@ class _Claims:
 
     def __init__(self, inventory: VolumeInventory) -> None:
         self._bound = {(item.node, basename(item.path)): item for item in inventory.volumes}
-        self._unsupported = {item.name: item for item in inventory.unsupported}
+        # An unbound claim can name the PersistentVolume of another namespace.
+        self._unsupported = {(item.name, item.claim.partition("/")[0]): item for item in inventory.unsupported}
         # A restore or a move replaces the PersistentVolume, so a listing during that operation can miss it.
         changes = (item for item in inventory.operations if item.action is not VolumeAction.BACKUP)
         changing = (item.target for item in changes if item.is_running or item.updated_at >= inventory.listed_at)
@@ -54,7 +55,8 @@ class _Claims:
         if directory.name == COPIES_DIRECTORY:
             return VolumeUsage(directory, UsageState.COPY)
         volume_name, namespace, claim_name = directory.name.split("_")
-        if owner := self._bound.get((directory.node, directory.name)) or self._unsupported.get(volume_name):
+        owner = self._bound.get((directory.node, directory.name)) or self._unsupported.get((volume_name, namespace))
+        if owner:
             return VolumeUsage(directory, UsageState.BOUND, owner.claim, _parse_capacity(owner.capacity))
         claim = f"{namespace}/{claim_name}"
         if directory.name not in self._released or claim in self._misplaced:
