@@ -19,6 +19,7 @@ from fairlead_controller.plan.catalog import is_pushed_image
 from fairlead_controller.store.port import Store
 from fairlead_controller.wiring.ports import Clock, FleetImages, Instructions
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.images.tenant_names import is_tenant_image
 
 POLL_SECONDS = 5.0
 ROUND_INTERVAL_SECONDS = 60.0
@@ -29,9 +30,9 @@ MIN_BYTES_PER_SECOND = 1_000_000
 
 
 def list_pushed_images(tags: TaggedImages) -> list[FleetImage]:
-    """Return the users' images of all platforms, newest first, so that a full disk leaves out the oldest."""
+    """Return the users' images of all platforms, newest first and tenants' last. A full disk leaves out the last."""
     images = (image for name in filter(is_pushed_image, tags) for image in tags[name].values())
-    return sorted(images, key=lambda image: -image.put_at)
+    return sorted(images, key=lambda image: (is_tenant_image(image.reference), -image.put_at))
 
 
 class PushedImageCopies:
@@ -94,9 +95,9 @@ class PushedImageCopies:
         return self._images.expected, {node.id for node in self._get_holders()}
 
     def _list_eviction_order(self) -> list[str]:
-        """Return the digests of the pushed images, oldest first. Lost images are omitted to protect their copies."""
-        newest_first = dict.fromkeys(image.digest for image in list_pushed_images(self._images.inventory.tags))
-        return list(reversed(newest_first))
+        """Return the digests of pushed images, least important first. Lost images keep their copies."""
+        by_priority = dict.fromkeys(image.digest for image in list_pushed_images(self._images.inventory.tags))
+        return list(reversed(by_priority))
 
     async def _copy_to(self, node: Node, images: Sequence[FleetImage], is_complete: bool) -> str:
         fleet = await self._store.read(lambda repositories: repositories.fleets.get())

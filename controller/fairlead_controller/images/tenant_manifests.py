@@ -12,10 +12,11 @@ from typing import Any
 
 from fairlead_controller.images.manifests import Manifest
 from fairlead_wire.errors import Invalid
+from fairlead_wire.images.tenant_names import TENANT_ANNOTATIONS
 
 MAX_MANIFEST_BYTES = 64 * 1024
 MAX_CONFIG_BYTES = 1024 * 1024
-"""The controller keeps each manifest, and the labels of each configuration, in memory."""
+"""The controller stores each manifest in its database, and reads each configuration into memory."""
 _LAYER_TYPES = ("application/vnd.oci.image.layer.v1.tar", "application/vnd.docker.image.rootfs.diff.tar")
 _REBUILD_HINT = "Build the image again without zstd compression, and push it with `fairlead images push`."
 
@@ -30,10 +31,20 @@ class _JsonObject(dict[str, Any]):
 
 def check_metadata_sizes(manifest: Manifest) -> None:
     """Raise `Invalid` if an image's manifest or configuration is too large for a tenant."""
-    if len(manifest.text) > MAX_MANIFEST_BYTES or manifest.config.size > MAX_CONFIG_BYTES:
+    if len(manifest.text.encode()) > MAX_MANIFEST_BYTES or manifest.config.size > MAX_CONFIG_BYTES:
         raise Invalid(
             "The image's manifest is larger than 64 KiB, or its configuration is larger than 1 MiB.",
             "Build the image with fewer labels and layers.",
+        )
+
+
+def check_annotations(manifest: Manifest) -> None:
+    """Raise `Invalid` if a manifest could be that of a public image."""
+    annotations = json.loads(manifest.text).get("annotations")
+    if not (isinstance(annotations, dict) and TENANT_ANNOTATIONS.items() <= annotations.items()):
+        raise Invalid(
+            f"The manifest of a tenant's image must have the annotations {json.dumps(TENANT_ANNOTATIONS)}.",
+            "Push the image with `fairlead images push`.",
         )
 
 

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Any, Protocol
 
-from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
+from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages, list_builds
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.references import get_repository, normalize_reference
 from fairlead_wire.images.tenant_names import format_tenant_prefix, strip_registry_address
 
 MAX_IMAGES = 100
 """Per tenant. A tag needs almost no disk space, but every agent receives the list of all images."""
+MIN_AGE_SECONDS = 3600.0
+"""A push deletes no younger tag, which may not be deployed yet."""
 
 
 class TenantScope(Protocol):
@@ -66,6 +68,26 @@ def choose_expired_tags(tags: TaggedImages, kept: Set[str], quota_bytes: int) ->
         else:
             expired.append(name)
     return expired[::-1]
+
+
+def select_recent_tags(tags: TaggedImages, now: float) -> set[str]:
+    """Return the tags that are too new to expire."""
+    return {name for name, images in tags.items() if now - _get_push_time(images) < MIN_AGE_SECONDS}
+
+
+def list_pins(tags: TaggedImages) -> set[str]:
+    """Return the references that name exactly one version of these images: build tags and "REPOSITORY@DIGEST"."""
+    pins: set[str] = set()
+    for name, images in tags.items():
+        pins.update(list_builds(name, images))
+        pins.update(f"{get_repository(name)}@{image.digest}" for image in images.values())
+    return pins
+
+
+def format_pin(reference: str) -> str:
+    """Return a pod's image reference in the format of `list_pins`. A runtime ignores the tag before a digest."""
+    name, _, digest = strip_registry_address(reference).partition("@")
+    return f"{get_repository(name)}@{digest}" if digest else name
 
 
 def list_workload_images(workload: Mapping[str, Any]) -> set[str]:

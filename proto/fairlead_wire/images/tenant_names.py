@@ -10,6 +10,11 @@ from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.references import to_familiar_name
 
 TENANT_DOMAIN = "fairlead.internal"
+TENANT_ANNOTATIONS = {"io.fairlead.tenant-image": "true"}
+"""Required in a member's manifest, so that a copy of a public image has another digest.
+
+Nodes refuse the digest of a tenant's image under any other name.
+"""
 
 
 def format_tenant_prefix(cluster: str, tenant: str) -> str:
@@ -20,16 +25,17 @@ def format_tenant_prefix(cluster: str, tenant: str) -> str:
 def strip_registry_address(reference: str) -> str:
     """Remove the fleet registry's "HOST:PORT/", which pods on Docker need, from the reference of a tenant's image."""
     rest = reference.partition("/")[2]
-    return rest if _has_tenant_host(rest) and not _has_tenant_host(reference) else reference
+    return rest if is_tenant_image(rest) and not is_tenant_image(reference) else reference
 
 
 def qualify_tenant_image(name: str, cluster: str, tenant: str) -> str:
     """Return the full reference for a member's "web:1.0" or "TENANT/web:1.0". Raises `Invalid`."""
     name = strip_registry_address(name)
-    if not _has_tenant_host(name):
+    if not is_tenant_image(name):
         name = format_tenant_prefix(cluster, tenant) + to_familiar_name(name).removeprefix(f"{tenant}/")
     return str(parse_image_name(name))
 
 
-def _has_tenant_host(reference: str) -> bool:
+def is_tenant_image(reference: str) -> bool:
+    """Return whether a full reference is under the prefix of any tenant."""
     return reference.partition("/")[0].endswith(f".{TENANT_DOMAIN}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 import tarfile
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -11,18 +12,23 @@ from typing import Any
 
 import grpc
 import pytest
+from pydantic import TypeAdapter
 
 from fairlead.api.v1 import images_pb2 as pb
 from fairlead.api.v1 import images_pb2_grpc
 from fairlead_cli import contexts
 from fairlead_cli.images.engine import EngineImages
 from fairlead_controller.api.actions import tenant_images
+from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.fleet_image import PlatformImages
+from fairlead_controller.model.tenant_images import select_recent_tags
 from fairlead_testing.controller.api_server import ThreadedServer, open_user_channel
 from fairlead_testing.controller.cli_runner import SPEC, Run
 from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, compute_digest, upload_image
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
+from fairlead_wire.images.build_tags import add_build_tag
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import Role
@@ -32,6 +38,7 @@ REGISTRY = "192.0.2.10:7072"
 QUOTA_BYTES = 35_000
 """Has room for three images with one layer of 10 KiB."""
 SHOP_SPEC = "    shop: {images: 0.035M, namespaces: {staging: {}}}\n"
+ANNOTATIONS = {"io.fairlead.tenant-image": "true"}
 TENANTS = f"  tenants:\n    blog: {{}}\n{SHOP_SPEC}"
 
 
@@ -100,12 +107,17 @@ def blog(beside: ThreadedServer, agent: FakeAgent) -> Member:
     return Member(beside, "blog")
 
 
-def build_version(number: int) -> SmallImage:
-    return build_small_image(b"version %d" % number)
+def build_version(number: int, **settings: Any) -> SmallImage:
+    return build_small_image(b"version %d" % number, **{"annotations": ANNOTATIONS, **settings})
 
 
 def build_workload(namespace: str, image: str) -> dict[str, Any]:
     return {"metadata": {"namespace": namespace}, "spec": {"template": {"spec": {"containers": [{"image": image}]}}}}
+
+
+@pytest.fixture
+def no_minimum_age(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("fairlead_controller.model.tenant_images.MIN_AGE_SECONDS", 0)
 
 
 def fill_quota(shop: Member) -> None:
@@ -187,6 +199,7 @@ def test_build_tag_cannot_avoid_the_quota(shop: Member) -> None:
         shop.push(f"{SHOP}web:1-build.{image.image_id[7:19]}", image)
 
 
+@pytest.mark.usefixtures("no_minimum_age")
 def test_push_deletes_the_oldest_tag_that_no_workload_uses(
     beside: ThreadedServer, shop: Member, agent: FakeAgent
 ) -> None:
@@ -211,6 +224,74 @@ def test_push_deletes_the_oldest_tag_that_no_workload_uses(
     assert shop.push(f"{SHOP}web:5", build_version(5)) == []
 
 
+def test_push_keeps_the_tags_of_the_last_hour(beside: ThreadedServer, shop: Member) -> None:
+    fill_quota(shop)
+    with pytest.raises(Refused) as refusal:
+        shop.push(f"{SHOP}web:4", build_version(4))
+    assert refusal.value.reason == Reason.IMAGE_QUOTA_EXCEEDED
+    tags = beside.server.images.expected.tags
+    pushed_at = tags[f"{SHOP}web:1"]["linux/amd64"].put_at
+    assert f"{SHOP}web:1" in select_recent_tags(tags, pushed_at + 3599)
+    assert f"{SHOP}web:1" not in select_recent_tags(tags, pushed_at + 3601)
+
+
+@pytest.mark.parametrize(
+    "pin",
+    [
+        f"{SHOP}web@{build_version(1).digest}",
+        f"{REGISTRY}/{SHOP}web:latest@{build_version(1).digest}",
+        add_build_tag(f"{SHOP}web:latest", [build_version(1).image_id]),
+    ],
+    ids=["digest", "tag-and-digest", "build-tag"],
+)
+def test_push_does_not_replace_a_pinned_image(shop: Member, agent: FakeAgent, pin: str) -> None:
+    latest = f"{SHOP}web:latest"
+    shop.push(latest, build_version(1))
+    agent.objects["replicasets"] = [build_workload("shop-staging", pin)]
+    with pytest.raises(Refused) as refusal:
+        shop.push(latest, build_version(2))
+    assert refusal.value.reason == Reason.IMAGE_PINNED
+    assert shop.find_missing(build_version(1)) == []
+    shop.push(latest, build_version(1))
+    shop.push(latest, build_version(1, architecture="arm64"))
+
+
+def test_push_replaces_an_image_that_no_workload_loses(shop: Member, agent: FakeAgent) -> None:
+    latest = f"{SHOP}web:latest"
+    shop.push(latest, build_version(1))
+    shop.push(f"{SHOP}web:1", build_version(1))
+    names = (latest, f"{SHOP}web", f"{SHOP}web@{build_version(1).digest}")
+    agent.objects["deployments"] = [build_workload("shop", name) for name in names]
+    assert [shop.push(latest, build_version(number)) for number in (2, 3)] == [[], []]
+
+
+@pytest.mark.parametrize("text", ["\ud800", "x" * 5000], ids=["surrogate", "long"])
+def test_configuration_cannot_break_or_inflate_the_records(beside: ThreadedServer, shop: Member, text: str) -> None:
+    labels = {text: "a", "b": text, "io.fairlead.image-key": text}
+    shop.push(f"{SHOP}web:1", build_version(1, labels=labels, architecture=text, subject=text[:1]))
+    images = beside.server.images.expected.tags[f"{SHOP}web:1"]
+    assert len(TypeAdapter(PlatformImages).dump_json(images)) < 2000
+
+
+def test_manifest_limit_counts_bytes(shop: Member) -> None:
+    image = build_version(1)
+    manifest = json.dumps(json.loads(image.manifest) | {"note": "€" * 30_000}, ensure_ascii=False).encode()
+    with pytest.raises(Invalid):
+        shop.push(f"{SHOP}web:1", SmallImage(manifest, image.blobs))
+
+
+def test_copy_cannot_have_the_digest_of_a_public_image(shop: Member) -> None:
+    with pytest.raises(Invalid):
+        shop.push(f"{SHOP}copy:1", build_small_image(b"public"))
+
+
+def test_holders_store_the_images_of_tenants_last(beside: ThreadedServer, shop: Member) -> None:
+    beside.do(upload_image(beside.server.images, "example.com/admin:1", build_version(0)))
+    fill_quota(shop)
+    references = [image.reference for image in list_pushed_images(beside.server.images.expected.tags)]
+    assert references == ["example.com/admin:1", f"{SHOP}web:3", f"{SHOP}web:2", f"{SHOP}web:1"]
+
+
 def test_nothing_is_deleted_if_workloads_cannot_be_read(beside: ThreadedServer, shop: Member, agent: FakeAgent) -> None:
     fill_quota(shop)
     agent.listing_error = "lab-1 is overloaded"
@@ -219,10 +300,12 @@ def test_nothing_is_deleted_if_workloads_cannot_be_read(beside: ThreadedServer, 
         describe_failure(shop.delete, f"{SHOP}web:1"),
     ):
         assert (failure[0], "lab-1" in str(failure), "--force" in failure[2]) == (Refused, False, True)
+    assert describe_failure(shop.push, f"{SHOP}web:1", build_version(4))[0] is Refused
     assert list_tags(beside) == ["web:1", "web:2", "web:3"]
     assert shop.push(f"{SHOP}web:same-layers", build_version(1)) == []
 
 
+@pytest.mark.usefixtures("no_minimum_age")
 def test_number_of_images_is_limited(shop: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("fairlead_controller.model.tenant_images.MAX_IMAGES", 2)
     assert [shop.push(f"{SHOP}web:{tag}", build_version(1)) for tag in "abc"] == [[], [], [f"{SHOP}web:a"]]
@@ -287,6 +370,7 @@ def save_image(image: SmallImage, out: Path) -> None:
             tar.addfile(member, io.BytesIO(content))
 
 
+@pytest.mark.usefixtures("no_minimum_age")
 def test_commands_add_the_prefix_and_report_deleted_tags(
     beside: ThreadedServer, agent: FakeAgent, fairlead: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -316,3 +400,22 @@ def test_commands_add_the_prefix_and_report_deleted_tags(
     fairlead("images", "rm", "web:2", "--yes").expect_error("--force")
     assert fairlead("images", "rm", "web:2", f"{pull_prefix}{SHOP}web:3", "--force", "--yes").code == 0
     assert list_tags(beside) == ["web:4"]
+
+
+def test_push_needs_no_writable_home(
+    beside: ThreadedServer, agent: FakeAgent, fairlead: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    created = fairlead("user", "create", "ci", "--role", "developer", "--tenant", "shop", "--out", "-")
+    assert created.code == 0, created.err
+    image = build_version(1)
+    monkeypatch.setattr(EngineImages, "get_image_id", lambda *_: image.image_id)
+    monkeypatch.setattr(EngineImages, "save", lambda _, name, out: save_image(image, out))
+    for name in [name for name in os.environ if name.startswith(("FAIRLEAD_", "XDG_"))]:
+        monkeypatch.delenv(name)
+    (tmp_path / "file").touch()  # Even root cannot create a directory in a file.
+    monkeypatch.setenv("HOME", str(tmp_path / "file"))
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
+    monkeypatch.setenv("FAIRLEAD_CREDENTIAL", created.out)
+    result = fairlead("images", "push", "web:1")
+    assert result.code == 0, result.err
+    assert list_tags(beside) == ["web:1"]

@@ -14,6 +14,7 @@ from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_testing.images.fleet_images import SmallImage, StoreHarness, build_small_image, upload_image
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.labels import KEY_LABEL, NEEDS_GLIBC_LABEL
 from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import AMD64, ARM64
@@ -21,7 +22,7 @@ from fairlead_wire.reasons import Reason
 
 PROXY = "docker.io/fairlead/api-proxy:3.0"
 OLD, NEW = build_small_image(b"old"), build_small_image(b"new")
-ARM = build_small_image(b"arm", architecture="arm64", labels={"purpose": "test"})
+ARM = build_small_image(b"arm", architecture="arm64", labels={KEY_LABEL: "test"})
 
 
 @pytest.fixture
@@ -77,7 +78,7 @@ async def test_an_image_replaces_only_its_own_platform(bench: StoreHarness) -> N
     assert bench.images.inventory.stored == before.stored
     assert list(bench.images.all()) == [PROXY]
     assert get_digests(bench, "fairlead/api-proxy:3.0") == {AMD64: NEW.digest, ARM64: ARM.digest}
-    assert bench.images.all()[PROXY][ARM64].labels == {"purpose": "test"}
+    assert bench.images.all()[PROXY][ARM64].labels == {KEY_LABEL: "test"}
     assert get_digests(bench, format_build(OLD)) == {AMD64: OLD.digest}
     assert get_digests(bench, format_build(OLD, ARM)) == {AMD64: OLD.digest, ARM64: ARM.digest}
     assert get_digests(bench, format_build(NEW, ARM)) == {AMD64: NEW.digest, ARM64: ARM.digest}
@@ -174,7 +175,10 @@ async def test_a_damaged_platform_does_not_hide_the_other(bench: StoreHarness) -
     ("document", "expected"),
     [
         ({"os": "linux", "architecture": "arm64", "variant": "v8"}, ImageConfig(ARM64)),
-        ({"config": {"Labels": {"a": "b", "c": 1}}}, ImageConfig(AMD64, {"a": "b"})),
+        (
+            {"config": {"Labels": {KEY_LABEL: "b", NEEDS_GLIBC_LABEL: 1, "c": "d"}}},
+            ImageConfig(AMD64, {KEY_LABEL: "b"}),
+        ),
         ({"config": {"Labels": None}}, ImageConfig()),
         ([], ImageConfig()),
         ({"architecture": "arm64; reboot"}, ImageConfig(UNKNOWN_PLATFORM)),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Annotated
 
@@ -43,7 +45,7 @@ from fairlead_wire.errors import Missing
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import normalize_platform
-from fairlead_wire.images.tenant_names import qualify_tenant_image
+from fairlead_wire.images.tenant_names import TENANT_ANNOTATIONS, is_tenant_image, qualify_tenant_image
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import TenantScope
 
@@ -293,16 +295,31 @@ def _qualify_name(name: str, tenant: TenantScope | None) -> str:
 
 def _push_image(context: typer.Context, docker: EngineImages, name: str, reference: str) -> UploadResult:
     """Export an image from a Docker Engine and upload it to the fleet's registry, showing progress."""
-    cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
-    with use_cache(cache), cache.create_scratch_dir() as scratch, show_progress(EscapingConsole(stderr=True)) as report:
+    with _create_scratch_dir() as scratch, show_progress(EscapingConsole(stderr=True)) as report:
         step = StepReporter("push", report, time.monotonic)
         step.update(f"exporting from {docker.host}")
         image = _export_image(docker, name, scratch)
-        manifest = archive.encode_canonical_json(archive.build_manifest(image))
+        document = archive.build_manifest(image)
+        if is_tenant_image(reference):
+            document["annotations"] = TENANT_ANNOTATIONS
+        manifest = archive.encode_canonical_json(document)
         outgoing = ImageUpload(reference, manifest, (image.config, *image.layers))
         result = run_with_client(context, lambda client: upload_images(client, [outgoing], step))
         step.finish("sent")
     return result
+
+
+@contextmanager
+def _create_scratch_dir() -> Iterator[Path]:
+    """Yield a temporary directory. Prefer the build cache, because /tmp can be too small for an image."""
+    with ExitStack() as stack:
+        try:
+            cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
+            stack.enter_context(use_cache(cache))
+            scratch = stack.enter_context(cache.create_scratch_dir())
+        except (OSError, RuntimeError):  # A CI job can have a read-only home directory, or none.
+            scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fairlead-push-")))
+        yield scratch
 
 
 def _export_image(docker: EngineImages, name: str, scratch: Path) -> archive.Image:

@@ -21,7 +21,12 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS
 from fairlead_controller.images.image_config import parse_image_config
 from fairlead_controller.images.manifests import Manifest, build_fleet_image, parse_manifest
-from fairlead_controller.images.tenant_manifests import MAX_CONFIG_BYTES, check_layers, check_metadata_sizes
+from fairlead_controller.images.tenant_manifests import (
+    MAX_CONFIG_BYTES,
+    check_annotations,
+    check_layers,
+    check_metadata_sizes,
+)
 from fairlead_controller.images.tenant_uploads import QUOTA_HINT, TenantUploads
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
@@ -33,7 +38,10 @@ from fairlead_controller.model.tenant_images import (
     count_image_bytes,
     fits_quota,
     format_image_prefix,
+    format_pin,
+    list_pins,
     list_workload_images,
+    select_recent_tags,
     select_tenant_images,
     select_used_tags,
 )
@@ -123,6 +131,7 @@ class TenantImages:
             raise Invalid(f"Cannot push {reference}: Fairlead creates the build tags.", "Choose another tag.")
         manifest = parse_manifest(content)
         check_metadata_sizes(manifest)
+        check_annotations(manifest)
         await self._require_isolation()
         async with self._locks[scope]:
             quota_bytes = get_quota_bytes(await self.read_spec(scope), scope)
@@ -142,8 +151,8 @@ class TenantImages:
             if has_build_tag(reference) and reference not in before:
                 raise Invalid(f"Cannot delete the build tag {reference}.", "Delete the image's tag instead.")
             if reference in before and not deletion.force:
-                used = await self._read_used_tags(scope, before, "Try again later, or add --force.")
-                if reference in used:
+                used = await self._read_workload_images(scope, "Try again later, or add --force.")
+                if reference in select_used_tags(before, used):
                     raise Refused(
                         f"Cannot delete {reference}: a workload uses the image, or needs it for a rollback.",
                         "Delete that workload or its old ReplicaSet first. To delete the image anyway, add --force.",
@@ -187,21 +196,36 @@ class TenantImages:
         return build_fleet_image(reference, manifest, self._deps.clock.now(), parse_image_config(config))
 
     async def _choose_expired(self, scope: TenantScope, image: FleetImage, quota_bytes: int) -> Sequence[str]:
-        """Return the tags that must be deleted to make room for an image. Raises `Refused`."""
-        tags = dict(self._get_tags(scope))
-        tags[image.reference] = {**tags.get(image.reference, {}), image.platform: image}
-        if fits_quota(tags, quota_bytes):
+        """Return the tags that must be deleted to make room for an image.
+
+        Raises `Refused` if there is no room, or if a workload needs the image that the push would replace.
+        """
+        before = self._get_tags(scope)
+        tags = {**before, image.reference: {**before.get(image.reference, {}), image.platform: image}}
+        lost_pins = list_pins(before) - list_pins(tags)
+        fits = fits_quota(tags, quota_bytes)
+        if fits and not lost_pins:
             return ()
         next_step = "The image quota is full. Try again later, or delete an image with `fairlead images rm --force`."
-        used = await self._read_used_tags(scope, tags, next_step)
-        expired = choose_expired_tags(tags, {image.reference, *used}, quota_bytes)
+        used = await self._read_workload_images(
+            scope, "Try again later, or push under a new tag." if fits else next_step
+        )
+        if pinned := lost_pins.intersection(map(format_pin, used)):
+            raise Refused(
+                f"Cannot replace {image.reference}: a workload uses {min(pinned)}, or needs it for a rollback.",
+                "Push under a new tag.",
+                reason=Reason.IMAGE_PINNED,
+            )
+        kept = {image.reference, *select_used_tags(tags, used), *select_recent_tags(tags, self._deps.clock.now())}
+        expired = choose_expired_tags(tags, kept, quota_bytes)
         if expired is None:
-            fix = "Delete old workloads, lower `revisionHistoryLimit` in your Deployments"
-            raise _build_quota_error(scope, quota_bytes, "The image and the images in use exceed", fix)
+            subject = "The images in use and the images of the last hour exceed"
+            fix = "Run `fairlead images rm`, delete old workloads, lower `revisionHistoryLimit` in your Deployments"
+            raise _build_quota_error(scope, quota_bytes, subject, fix)
         return expired
 
-    async def _read_used_tags(self, scope: TenantScope, tags: TaggedImages, next_step: str) -> set[str]:
-        """Return the tags that the workloads in a tenant's namespaces use. Raises `Refused` if that is unknown."""
+    async def _read_workload_images(self, scope: TenantScope, next_step: str) -> set[str]:
+        """Return the images that the workloads in a tenant's namespaces use. Raises `Refused` if that is unknown."""
         unknown = Refused("Cannot check which images your workloads use, so no image was deleted.", next_step)
         fleet = await self._deps.store.read(lambda repositories: repositories.fleets.get())
         if fleet and fleet.restored_at:  # The restored spec may not have all namespaces.
@@ -216,7 +240,7 @@ class TenantImages:
                 except FairleadError as error:  # The message can name nodes.
                     _log.warning("cannot list a tenant's workloads", tenant=str(scope), error=error.message)
                     raise unknown from None
-        return select_used_tags(tags, references)
+        return references
 
     async def _replace(self, scope: TenantScope, image: FleetImage, expired: Sequence[str]) -> FleetImage:
         """Store an image, and then delete the expired tags and the tag's previous image."""

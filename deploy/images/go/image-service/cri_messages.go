@@ -16,6 +16,7 @@ const (
 	usernameField      = 1 // of AuthConfig
 	passwordField      = 2
 	serverAddressField = 4
+	repoDigestsField   = 3 // of Image
 )
 
 // encodeImage returns the body of an ImageStatusRequest.
@@ -27,6 +28,14 @@ func encodeImage(name string) []byte {
 // ImageStatusResponse. All these fields have the number 1.
 func decodeImage(body []byte) string {
 	return string(readFirstField(readFirstField(unframe(body))))
+}
+
+// decodeRepoDigests returns `image.repo_digests` of an ImageStatusResponse.
+func decodeRepoDigests(body []byte) (names []string) {
+	for _, name := range readFields(readFirstField(unframe(body)), repoDigestsField) {
+		names = append(names, string(name))
+	}
+	return names
 }
 
 // decodePulledID returns `image_ref` of a PullImageResponse.
@@ -82,14 +91,21 @@ func removeField(message []byte, removed protowire.Number) (kept []byte) {
 }
 
 func readFirstField(message []byte) []byte {
+	if values := readFields(message, 1); len(values) > 0 {
+		return values[0]
+	}
+	return nil
+}
+
+func readFields(message []byte, wanted protowire.Number) (values [][]byte) {
 	for {
 		number, kind, length := protowire.ConsumeField(message)
 		if length < 0 {
-			return nil
+			return values
 		}
-		if number == 1 && kind == protowire.BytesType {
+		if number == wanted && kind == protowire.BytesType {
 			value, _ := protowire.ConsumeBytes(message[protowire.SizeTag(number):])
-			return value
+			values = append(values, value)
 		}
 		message = message[length:]
 	}

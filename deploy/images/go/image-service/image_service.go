@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/distribution/reference"
 )
 
 const (
@@ -82,10 +84,14 @@ func (s imageService) status(ctx context.Context, request []byte) reply {
 		log.Print(err) // The kubelet can still pull the image.
 	}
 	response := s.next.call(ctx, imageStatusMethod, request)
-	if response.status != statusOK {
+	image, err := reference.ParseDockerRef(name)
+	if response.status != statusOK || err != nil {
 		return response
 	}
-	if pushedID := findPushedID(name); pushedID != "" && pushedID != decodeImage(response.body) {
+	sources, _ := readPullSources() // A damaged file must not stop pods whose image is on the node.
+	pushedID := sources.findPushedID(image)
+	isReplaced := pushedID != "" && pushedID != decodeImage(response.body)
+	if isReplaced || sources.resolvesToForeignDigest(image, response.body) {
 		return reply{body: frame(nil), status: statusOK}
 	}
 	return response

@@ -41,6 +41,13 @@ func (s imageService) pull(ctx context.Context, request []byte) reply {
 			return response
 		}
 		id = decodePulledID(response.body)
+		status := s.next.call(ctx, imageStatusMethod, encodeImage(image.String()))
+		if status.status != statusOK {
+			return status
+		}
+		if sources.resolvesToForeignDigest(image, status.body) {
+			return replyWithError(errPushedImage)
+		}
 	}
 	pulled, isInFleet := sources.findByID(id)
 	if err := s.docker.recordPull(ctx, image.String(), id, pulled.Digest); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
@@ -75,13 +76,11 @@ func readPullSources() (sources pullSources, err error) {
 }
 
 // findPushedID returns the ID of the image that a user has pushed under a tag for this platform, or "".
-func findPushedID(name string) string {
-	image, err := reference.ParseDockerRef(name)
-	if err != nil || isOwnImage(image) {
+func (s pullSources) findPushedID(image reference.Named) string {
+	if isOwnImage(image) {
 		return ""
 	}
-	sources, _ := readPullSources() // A damaged file must not stop pods whose image is on the node.
-	if found := sources.FleetImages[image.String()]; !found.IsPublic {
+	if found := s.FleetImages[image.String()]; !found.IsPublic {
 		return found.ID
 	}
 	return ""
@@ -97,7 +96,8 @@ func isTenantImage(name string) bool {
 }
 
 // hasForeignDigest returns whether a reference has the digest of a tenant's image under another name. containerd would
-// take that image from its content store as soon as any registry confirms the digest.
+// take that image from its content store as soon as any registry confirms the digest. The controller requires an
+// annotation in a member's manifest, so a copy of a public image never has the public digest.
 func (s pullSources) hasForeignDigest(image reference.Named) bool {
 	pinned, isPinned := image.(reference.Digested)
 	if !isPinned {
@@ -115,6 +115,15 @@ func (s pullSources) hasForeignDigest(image reference.Named) bool {
 		isForeign = isForeign || isTenantImage(name)
 	}
 	return isForeign
+}
+
+// resolvesToForeignDigest applies hasForeignDigest to the digests that an image's registry has returned. It ignores
+// the other repositories in the ImageStatusResponse, because a tenant's copy of a public image has the same ID.
+func (s pullSources) resolvesToForeignDigest(image reference.Named, status []byte) bool {
+	return !isTenantImage(image.Name()) && slices.ContainsFunc(decodeRepoDigests(status), func(name string) bool {
+		pinned, err := reference.ParseDockerRef(name)
+		return err == nil && pinned.Name() == image.Name() && s.hasForeignDigest(pinned)
+	})
 }
 
 // listCandidates returns the names to try, in order. The fleet's have a digest, so a seed cannot substitute an image.
