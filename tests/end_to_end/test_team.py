@@ -18,6 +18,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.lab import cloudnative_pg
 from fairlead_testing.lab.installed_cluster import install_from_bundle
+from fairlead_testing.lab.systemd_servers import run_on_server
 from fairlead_testing.lab.workloads import eventually, wait_for_value
 from fairlead_testing.lab.workstation import Workstation
 from fairlead_testing.pebble import fetch_https, run_pebble
@@ -103,6 +104,7 @@ def services(tmp_path_factory):
                 dns={"zones": {"site.test": "site.zone"}},
             )
             fleet.user.run(APPLY)
+            run_on_server(LAB.nodes[0], "ufw allow 7070/tcp")  # as the guide requires for members
             for image in cloudnative_pg.build_images():
                 fleet.push_image(image)
             (fleet.user.home / "cnpg.json").write_text(

@@ -492,8 +492,8 @@ class KeepImages(_message.Message):
 
     @_builtins.property
     def eviction_order(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The manifest digests of the pushed images that the fleet registry has, oldest first. If the disk is full, an image
-        replaces the copies of those that precede it.
+        """The manifest digests of the pushed images that the fleet registry has, least important first. If the disk is full,
+        an image replaces the copies of those that precede it.
         """
 
     @_builtins.property
