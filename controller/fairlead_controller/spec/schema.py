@@ -38,10 +38,10 @@ _OVERRIDES: Mapping[str, Schema] = {
     "ClusterConfig.components": {"propertyNames": {"enum": list(COMPONENTS)}},
     "Workers.maxUnavailable": {"type": ["string", "integer"], "minimum": 0, "maximum": 9999},
     **dict.fromkeys(("Network.pods", "Network.services", "Ingress.address"), _ONE_PER_FAMILY),
-    "Tenant.cpu": {"type": ["string", "number"], "minimum": 0},
+    **{f"{model}.cpu": {"type": ["string", "number"], "minimum": 0} for model in ("Tenant", "NamespaceQuota")},
     **{f"IngressTimeouts.{name}": _STRING_OR_ZERO for name in ("read", "write", "idle")},
-    "Tenant.memory": _STRING_OR_ZERO,
-    "Tenant.storage": _STRING_OR_ZERO,
+    **{f"{model}.{name}": _STRING_OR_ZERO for model in ("Tenant", "NamespaceQuota") for name in ("memory", "storage")},
+    "Tenant.images": _STRING_OR_ZERO,
 }
 """Additions that pydantic cannot derive, mostly for numbers that are accepted as strings."""
 

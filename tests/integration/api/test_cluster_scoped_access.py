@@ -110,10 +110,10 @@ async def test_lists_contain_only_the_callers_cluster(server, admin, operations)
     for cluster in operations:
         move = VolumeOperation(cluster, cluster, VolumeAction.MOVE, VolumePhase.AWAIT_CONFIRMATION, volume, "node")
         server.store.now(lambda repositories, move=move: repositories.volume_operations.put(move))
+    # These clusters have no tenants. test_tenant_usage.py covers the filter of those lists.
+    unlisted = ("GetFleet", "WatchEvents", "ListTenants", "GetTenantUsage")
     list_methods = [
-        method
-        for method in CALLS
-        if RULES[method].scope is ClusterScope.FILTERED and not method.endswith(("GetFleet", "WatchEvents"))
+        method for method in CALLS if RULES[method].scope is ClusterScope.FILTERED and not method.endswith(unlisted)
     ]
     async with open_user_channel(server, Role.VIEWER, "ben", clusters=("mine",)) as ben:
         for method in list_methods:

@@ -10,7 +10,7 @@ from fairlead_cli.commands.access.sso import parse_mapping
 from fairlead_controller.model.security.sso import ROLES, GroupMapping, SsoSettings
 from fairlead_controller.model.user import validate_user_name
 from fairlead_wire.errors import Invalid
-from fairlead_wire.security.identity import USER_ROLES
+from fairlead_wire.security.identity import RANKED_ROLES
 from fairlead_wire.security.sso import USER_PREFIX, LoginAddress, find_login_address
 
 STAFF, DEV = GroupMapping("staff", "viewer"), GroupMapping("dev", "admin", ("staging",))
@@ -60,7 +60,7 @@ def test_sessions_end_if_new_settings_may_grant_less(change, keeps_sessions):
 
 
 def test_roles_have_the_order_of_certificate_roles():
-    assert ROLES == USER_ROLES
+    assert ROLES == RANKED_ROLES
 
 
 def test_invited_users_cannot_have_the_name_of_an_sso_user():
