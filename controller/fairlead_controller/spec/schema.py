@@ -88,4 +88,8 @@ def _convert_to_draft7(source: Schema, models: Mapping[str, Schema]) -> Schema:
 def _annotate_property(model: str, key: str, shape: Schema) -> Schema:
     """Return the JSON schema of a cluster spec key with its description and manual overrides added."""
     description = DESCRIPTIONS.get(model, {}).get(key) or DESCRIPTIONS["Addon"][key]
-    return {"description": description, **shape, **_OVERRIDES.get(f"{model}.{key}", {})}
+    override = _OVERRIDES.get(f"{model}.{key}", {})
+    if "type" in override and "anyOf" in shape:  # an optional key, whose first choice is its value
+        value, *others = shape["anyOf"]
+        override = {"anyOf": [{**value, **override}, *others]}
+    return {"description": description, **shape, **override}
