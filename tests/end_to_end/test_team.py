@@ -195,6 +195,7 @@ def test_member_restores_a_volume(alice):
     alice.run("fairlead volume backup uploads -y")
     alice.run("kubectl exec deployment/web -- rm /uploads/a")
     alice.run("fairlead volume restore uploads -y")
+    alice.run("kubectl rollout status deployment/web --timeout=3m")  # A restore does not wait for the new pod.
     assert alice.run("kubectl exec deployment/web -- cat /uploads/a").strip() == "photo"
     alice.run("fairlead volume confirm uploads -y")
 
