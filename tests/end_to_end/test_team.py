@@ -212,7 +212,7 @@ def test_member_creates_a_database(alice):
 def test_member_sees_the_usage_of_only_their_tenant(alice):
     def read_usage():
         rows = list(csv.DictReader(alice.run("fairlead tenant usage -o csv").splitlines()))
-        return rows if any(float(row["requested_cpu_hours"] or 0) > 0 for row in rows) else None
+        return rows if any(float(row["cpu_requested_hours"] or 0) > 0 for row in rows) else None
 
     assert {row["tenant"] for row in eventually(read_usage, "the usage has a sample", 600)} == {"shop"}
 
