@@ -15,6 +15,8 @@ from fairlead_controller.model.volume_usage import UsageState
 from fairlead_controller.plan.quantities import QUANTITY_PATTERN, parse_quantity
 from fairlead_controller.plan.status.volume_usage import attribute_usage
 
+MAX_MEASUREMENT_AGE_SECONDS = 13 * 3600
+"""An agent measures even its largest volumes every 12 hours. The report of a lost node stays."""
 QUOTA_NAME = "tenant"
 _MAX_QUANTITY = Decimal(2**63)
 
@@ -63,17 +65,19 @@ def build_samples(
     owners = spec.tenant_namespaces
     quotas_by_tenant = _group_by_tenant(quotas, owners)
     pods_by_tenant = _group_by_tenant(pods, owners)
-    sizes = _list_volume_sizes(inventory, owners)
+    sizes = _list_volume_sizes(inventory, owners, at)
     samples = {}
     for name, tenant in spec.tenants.items():
         own_quotas = quotas_by_tenant[name]
         is_complete = len(own_quotas) == 1 + len(tenant.namespaces)
         requested = _sum_amounts(own_quotas) if is_complete else None
+        pod_count = sum(quota.pods for quota in own_quotas)
+        has_metrics = bool(pods_by_tenant[name]) or (bool(pods) and not pod_count)
         samples[name] = TenantSample(
             at,
             requested,
-            sum(quota.pods for quota in own_quotas) if is_complete else None,
-            _sum_amounts(pods_by_tenant[name]) if pods else None,
+            pod_count if is_complete else None,
+            _sum_amounts(pods_by_tenant[name]) if has_metrics else None,
             _sum_sizes(sizes[name], requested),
         )
     return samples
@@ -90,13 +94,16 @@ def _sum_amounts(readings: Iterable[Reading]) -> Amounts:
     return Amounts(*map(sum, zip(*(reading.amounts for reading in readings), strict=True)))
 
 
-def _list_volume_sizes(inventory: VolumeInventory, owners: Mapping[str, str]) -> defaultdict[str, list[int | None]]:
-    """Return the size of each bound volume by tenant name. A volume that was not completely measured has None."""
+def _list_volume_sizes(
+    inventory: VolumeInventory, owners: Mapping[str, str], at: float
+) -> defaultdict[str, list[int | None]]:
+    """Return the size of each bound volume by tenant name, or None without a complete and recent measurement."""
     measured = {
         item.claim: item.directory.used_bytes
         for items in attribute_usage(inventory).values()
         for item in items
         if item.state is UsageState.BOUND and not item.directory.is_partial
+        if at - item.directory.measured_at < MAX_MEASUREMENT_AGE_SECONDS
     }
     sizes = defaultdict(list)
     for claim in {item.claim for item in inventory.volumes} | {item.claim for item in inventory.unsupported}:

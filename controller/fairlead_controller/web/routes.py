@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from starlette.applications import Starlette
+from starlette.datastructures import QueryParams
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
@@ -152,9 +153,10 @@ class Routes:
         """Authenticate the browser, and return the call context and the inputs of the requested page."""
         call = self._build_call_context(request, await self._authenticator.authenticate_browser(request))
         request.state.who = caller = call.principal
-        return call, PageRequest(
-            name, request.path_params.get("name", ""), str(request.query_params), caller.role, caller.clusters
-        )
+        query = request.query_params
+        if caller.tenant:  # Each distinct query has its own renderer, and a member's page uses only the month.
+            query = QueryParams({"month": query["month"]} if "month" in query else {})
+        return call, PageRequest(name, request.path_params.get("name", ""), str(query), caller.role, caller.clusters)
 
     def _build_call_context(self, request: Request, session: WebSession) -> CallContext:
         caller = Principal(session.name, Role(session.role), session.clusters, session.epoch)

@@ -441,3 +441,15 @@ class TestProviderDefaults:
         assert fairlead("user", "revoke", "sso:sean.o'brien@example.com").code == 0
         suggestion = shlex.split(log_in().err.split("`")[-2])
         assert (fairlead(*suggestion[1:]).code, log_in().code) == (0, 0)
+
+
+def test_a_group_gets_a_role_only_in_an_existing_tenant(fairlead, issuer, configure, cluster, spec):
+    mapping = ("--group", "dev=tenant-developer:lab/shop")
+    assert configure(*mapping).code == 1
+    spec.write_text(f"{spec.read_text()}  tenants: {{shop: {{}}}}\n")
+    assert fairlead("apply", "-f", str(spec)).code == 0
+    address = configure(*mapping).out.split()[-1]
+
+    assert fairlead("login", address, "--name", "ben", "--port", "0", "--tenant", "shop").code == 0
+    assert [tenant["name"] for tenant in json.loads(fairlead("tenant", "ls", "-o", "json").out)] == ["shop"]
+    assert fairlead("node", "ls").code == 1

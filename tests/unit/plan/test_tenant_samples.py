@@ -25,6 +25,7 @@ SHARED = Volume("shop/files", "pvc-2", "", "/shared/pvc-2_shop_files")
         ((VOLUME, replace(SHARED, claim="shop-2/files")), (DIRECTORY,), 700),
         ((VOLUME, SHARED), (DIRECTORY,), None),
         ((VOLUME,), (replace(DIRECTORY, is_partial=True),), None),
+        ((VOLUME,), (replace(DIRECTORY, measured_at=-DAY_SECONDS),), None),
         ((), (), None),
     ],
 )
@@ -40,6 +41,11 @@ def test_a_tenant_without_pods_uses_nothing_only_if_metrics_server_has_data():
 
     assert read_used() is None
     assert read_used(Reading("kube-system", Amounts(1, 1))) == Amounts()
+
+
+def test_pods_without_metrics_are_a_gap():
+    pods = [Reading("kube-system", Amounts(1, 1))]
+    assert build_samples(SPEC, [QUOTA._replace(pods=2)], pods, VolumeInventory(), 0.0)["shop"].used is None
 
 
 def test_a_span_is_divided_at_midnight_and_is_counted_once():

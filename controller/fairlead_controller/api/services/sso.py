@@ -21,6 +21,7 @@ from fairlead_controller.api.subjects import MAX_SUBJECT_LENGTH
 from fairlead_controller.api.views.endpoints import announce_endpoints, format_enrollment_addresses
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.api.views.role_warnings import list_role_warnings
+from fairlead_controller.fleet_state.tenant_members import has_tenant
 from fairlead_controller.grpc_server.caller import get_peer_address
 from fairlead_controller.model.security.sso import ROLES, SsoSettings
 from fairlead_controller.pki.csr import extract_public_key
@@ -29,7 +30,7 @@ from fairlead_controller.pki.users import certify_user, read_issuer
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Missing
 from fairlead_wire.reasons import Reason
-from fairlead_wire.security.identity import Principal, hash_public_key
+from fairlead_wire.security.identity import Principal, hash_public_key, parse_tenant_scope
 from fairlead_wire.security.sso import DEFAULT_REDIRECT_PORT, LoginAddress, build_loopback_uri, is_sso_name
 
 DASHBOARD_CALLBACK_PATH = "/login/sso/callback"
@@ -58,6 +59,10 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
         now = self._deps.clock.now()
 
         def store_settings(repositories: Repositories) -> list[str]:
+            # The next change of a cluster would remove such a mapping, like that of a deleted tenant.
+            for scope in filter(None, (parse_tenant_scope(mapping.tenant) for mapping in settings.mappings)):
+                if not has_tenant(repositories, scope):
+                    raise Missing(f"Tenant {scope} not found.", "Add the tenant to spec.tenants and apply the spec.")
             previous = repositories.sso_settings.get()
             repositories.sso_settings.put(settings)
             message = f"Set the OIDC provider to {settings.issuer}, with the groups {groups}."
@@ -67,7 +72,8 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
 
         names = await mutations.commit_change(self._deps, store_settings, self._disconnect)
         existing = await self._deps.store.read(lambda repositories: repositories.clusters.all())
-        unknown = {name for mapping in settings.mappings for name in mapping.clusters} - {c.name for c in existing}
+        named = {name for mapping in settings.mappings if not mapping.tenant for name in mapping.clusters}
+        unknown = named - {cluster.name for cluster in existing}
         notes += [
             f"Cluster {name} does not exist. Its groups get access once it is created." for name in sorted(unknown)
         ]

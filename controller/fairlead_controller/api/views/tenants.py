@@ -39,9 +39,10 @@ Tenants = dict[TenantScope, ClusterConfig]
 
 def read_tenants(repositories: Repositories, user: Principal, cluster: str = "", name: str = "") -> Tenants:
     """Return the tenants that a user can access, sorted. An empty filter matches all."""
+    clusters = [repositories.clusters.get(user.tenant.cluster)] if user.tenant else repositories.clusters.all()
     return {
         scope: item.spec.spec
-        for item in sorted(repositories.clusters.all(), key=lambda item: item.name)
+        for item in sorted(filter(None, clusters), key=lambda item: item.name)
         for tenant in sorted(item.spec.spec.tenants)
         if _matches(scope := TenantScope(item.name, tenant), user, cluster, name)
     }

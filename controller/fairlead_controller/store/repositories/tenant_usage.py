@@ -27,7 +27,7 @@ class SqlTenantUsage(Repository):
         records = {}
         for name in names:
             if row := known.get(name):
-                records[name] = TenantRecord(row.id, cluster, name, min(row.first_seen_at, at), at)
+                records[name] = TenantRecord(row.id, cluster, name, row.first_seen_at, max(row.last_seen_at, at))
             else:
                 last_id += 1
                 records[name] = TenantRecord(last_id, cluster, name, at, at)
