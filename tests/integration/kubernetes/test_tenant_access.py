@@ -64,8 +64,11 @@ def api(tmp_path_factory):
                 assert status < 300, response
 
         def are_policies_active():
-            status, policy = apply_policy(api, "probe", OPEN)
-            is_protected = apply_policy(api, "tenant", OPEN)[0] == 403
+            """Use dry runs, because a member cannot change an open policy that was stored before the guard."""
+            dry_run = "?dryRun=All"
+            status, policy = send(api, DEVELOPER, "POST", POLICIES + dry_run, {"metadata": {"name": "a"}, "spec": OPEN})
+            refusal = send(api, DEVELOPER, "DELETE", f"{POLICIES}/tenant{dry_run}")[1]
+            is_protected = "fairlead-tenant-network-policies" in refusal.get("message", "")
             return (
                 status < 300 and is_confined(policy) and is_protected and apply_binding(api, "probe", "edit")[0] < 300
             )
