@@ -35,7 +35,7 @@ def find_inherited_protections(spec_yaml: str, config: ClusterConfig) -> dict[tu
 
 
 def has_unlimited_tenants(config: ClusterConfig) -> bool:
-    """Return whether a tenant lacks a default limit, which it may have inherited."""
+    """Return whether a tenant has an unlimited setting, which it may have inherited."""
     return any(
         UNLIMITED in (tenant.scratch, tenant.max_object_size, tenant.priority_classes)
         for tenant in config.tenants.values()
