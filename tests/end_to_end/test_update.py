@@ -61,12 +61,16 @@ def soak(upstream, tmp_path_factory):
     def install_and_upgrade(soak):
         install_with_application(soak, CURRENT_VERSION, "released/bin/")
         soak.edit_spec(addons={"ingress": {"allowLists": {"office": ["198.51.100.0/24"]}}})  # a ConfigMap to replace
+        soak.edit_spec(tenants={"shop": {"admins": ["alice"]}})
         soak.user.run(f"released/bin/{APPLY}")
+        soak.user.run(f"released/bin/fairlead kubeconfig {CLUSTER} --tenant shop --user alice --ttl 8h --out alice")
+        start_tenant_pod(soak, "released")
         soak.model.images["containerd"] = RELEASED_CONTAINERD
         for node in soak.model.members:  # as the changelog requires
             run_on_server(node, "ufw allow 7073/tcp")
         trust_local_cas(soak.model.controller)
         upgrade_fairlead(soak)
+        start_tenant_pod(soak, "upgraded")
         soak.check_leaks()  # 0.4.0 has no leak guard, so the packets of its installation do not count.
 
     with run_soak_lab(provide_both_versions, install_and_upgrade) as running:
@@ -74,6 +78,11 @@ def soak(upstream, tmp_path_factory):
         [pins] = running.user.home.glob(f"venv/lib/*/site-packages/{PINS}")
         pins.write_bytes((upstream[1] / "proto" / PINS).read_bytes())
         yield running
+
+
+def start_tenant_pod(soak, name):
+    soak.kubectl(f"--kubeconfig alice run {name} --image=nginx")
+    soak.kubectl(f"--kubeconfig alice wait pod/{name} --for=condition=Ready --timeout={WAIT_SECONDS}s")
 
 
 def upgrade_fairlead(soak):
@@ -206,6 +215,17 @@ def test_fairlead_with_older_pins_downgrades_nothing(soak):
         assert_later_patches_run(soak)
 
     check_step(soak, upgrade_and_apply, INGRESS_RESTART_LIMITS)
+
+
+def test_tenant_and_kubeconfig_of_the_release_keep_working(soak):
+    before = list_containers(soak, "shop")
+    soak.user.run(APPLY)
+    assert list_containers(soak, "shop") == before
+    start_tenant_pod(soak, "applied")
+    # An existing tenant gets no limit that could stop its pods.
+    assert "ephemeral-storage" not in soak.kubectl("--kubeconfig alice get pod/applied -o yaml")
+    soak.kubectl("--kubeconfig alice delete pods --all")
+    soak.user.run("kubectl --kubeconfig alice get pods --namespace=default", 1)
 
 
 def test_patches_survive_a_takeover_and_reach_an_added_node(soak):

@@ -8,8 +8,9 @@ from fairlead_testing.soak.steps import (
     restores,
     rotations,
     servers,
+    tenants,
     upgrades,
 )
 
-_MODULES = (upgrades, maintenance, rotations, restores, servers, faults, pod_network, ingress)
+_MODULES = (upgrades, maintenance, rotations, restores, servers, faults, pod_network, ingress, tenants)
 STEPS = [step for module in _MODULES for step in module.STEPS]
