@@ -37,6 +37,7 @@ from benchmarks import (
     runtimes,
     single_server,
     takeover,
+    tenants,
     upgrades,
     uptime,
     volumes,
@@ -77,6 +78,8 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "bundle": first_install.measure_bundle,
     "first-install": first_install.measure_install,
     "takeover": takeover.measure,
+    "tenant-plan": tenants.measure_plan,
+    "tenants": tenants.measure_on_servers,
     "runtimes": runtimes.measure,
     "single-server": single_server.measure,
 }

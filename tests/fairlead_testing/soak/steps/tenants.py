@@ -41,7 +41,7 @@ def apply_as_tenant(soak: Soak, tenant: str, *objects: dict[str, Any]) -> None:
 
 
 def request_site_beside_neighbor(soak: Soak) -> list[bool]:
-    """Return whether each request to one tenant's site succeeded, while another exhausted its resources on that node."""
+    """Return whether each request to a tenant's site succeeded while a neighbor exhausted its resources."""
     node, address = soak.model.members[0], soak.list_addresses()[0]
     apply_as_tenant(
         soak, "quiet", build_pod("site", node), build_service("site"), build_ingress("site", {HOST: "site"})
