@@ -1,6 +1,6 @@
 """A team with only a tenant's invitation ships an application on a default installation.
 
-The tests run in the order of this file. The fleet's admin acts only in the fixtures, and in the restore of etcd.
+The tests run in the order of this file. The fleet's admin acts only in the fixtures, and in the last three tests.
 """
 
 import csv
@@ -18,18 +18,18 @@ from fairlead_cli.lab.names import Lab
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.lab import cloudnative_pg
 from fairlead_testing.lab.installed_cluster import install_from_bundle
-from fairlead_testing.lab.systemd_servers import run_on_server
-from fairlead_testing.lab.workloads import eventually, wait_for_value
+from fairlead_testing.lab.systemd_servers import cut_power, run_on_server
+from fairlead_testing.lab.workloads import build_pod, eventually, wait_for_value
 from fairlead_testing.lab.workstation import Workstation
 from fairlead_testing.pebble import fetch_https, run_pebble
 from fairlead_testing.s3_server import run_s3_server
-from fairlead_testing.soak.cluster import APPLY, CLUSTER, Soak
+from fairlead_testing.soak.cluster import APPLY, CLUSTER, SSH_OPTIONS, Soak
 
 pytestmark = pytest.mark.timeout(1800)
 LAB = Lab("team", 3)
 HOST = "shop.site.test"
 IMAGE = "main.fairlead.internal/shop/web"
-TENANTS = {"shop": {"domains": [HOST], "cpu": 2, "memory": "6Gi", "storage": "40Gi"}, "blog": {}}
+TENANTS = {"shop": {"domains": [HOST], "cpu": 2, "memory": "6Gi", "storage": "40Gi"}, "blog": {}, "wiki": {}}
 APP = f"""
 {{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: uploads}}, spec: {{accessModes: [ReadWriteOnce],
   resources: {{requests: {{storage: 100Mi}}}}}}}}
@@ -104,7 +104,8 @@ def services(tmp_path_factory):
                 dns={"zones": {"site.test": "site.zone"}},
             )
             fleet.user.run(APPLY)
-            run_on_server(LAB.nodes[0], "ufw allow 7070/tcp")  # as the guide requires for members
+            for node in LAB.nodes:
+                run_on_server(node, "ufw allow 7070/tcp")  # as the guide requires for members
             for image in cloudnative_pg.build_images():
                 fleet.push_image(image)
             (fleet.user.home / "cnpg.json").write_text(
@@ -195,7 +196,6 @@ def test_member_restores_a_volume(alice):
     alice.run("fairlead volume backup uploads -y")
     alice.run("kubectl exec deployment/web -- rm /uploads/a")
     alice.run("fairlead volume restore uploads -y")
-    alice.run("kubectl rollout status deployment/web --timeout=3m")  # A restore does not wait for the new pod.
     assert alice.run("kubectl exec deployment/web -- cat /uploads/a").strip() == "photo"
     alice.run("fairlead volume confirm uploads -y")
 
@@ -217,17 +217,57 @@ def test_member_sees_the_usage_of_only_their_tenant(alice):
     assert {row["tenant"] for row in eventually(read_usage, "the usage has a sample", 600)} == {"shop"}
 
 
+def test_pod_gets_a_user_namespace_and_a_bandwidth_limit(fleet, bob):
+    fleet.edit_spec(tenants={"blog": {"userNamespaces": True, "bandwidth": "100M"}})
+    fleet.user.run(APPLY)
+    node = LAB.nodes[1]
+    # A user namespace can mount /proc only if the server has a complete one, but a lab server hides parts of /proc.
+    run_on_server(node, "mkdir -p /var/lib/kubelet/proc && mount -t proc -o ro proc /var/lib/kubelet/proc")
+    run_on_server(node, "mount -o remount,bind,rw /var/lib/kubelet/proc")
+    (bob.user.home / "pod.json").write_text(json.dumps(build_pod("limited", node)))
+    bob.run("kubectl apply -f pod.json && kubectl wait pod/limited --for=condition=Ready --timeout=3m")
+    assert bob.run("kubectl exec limited -- cat /proc/self/uid_map").split()[1] != "0"
+    assert run_on_server(node, "tc qdisc show").count("rate 100Mbit") == 2
+    bob.run("kubectl delete pod limited")
+    run_on_server(node, "umount /var/lib/kubelet/proc")
+
+
+def delete_tenant(fleet, name):
+    spec = fleet.user.home / "cluster.yaml"
+    document = yaml.safe_load(spec.read_text())
+    del document["spec"]["tenants"][name]
+    spec.write_text(yaml.safe_dump(document))
+    fleet.user.run(APPLY)
+
+
 def test_revoked_member_and_deleted_tenant_stay_that_way_after_an_etcd_restore(fleet, alice, bob):
     can_list_pods = "kubectl auth can-i list pods -n blog --as carol --as-group fairlead:tenant:blog:developers"
     fleet.user.run(can_list_pods)
     snapshot, _ = fleet.create_snapshot()
     fleet.user.run("fairlead user revoke alice --tenant shop -y")
-    spec = fleet.user.home / "cluster.yaml"
-    document = yaml.safe_load(spec.read_text())
-    del document["spec"]["tenants"]["blog"]
-    spec.write_text(yaml.safe_dump(document))
-    fleet.user.run(APPLY)
+    delete_tenant(fleet, "blog")
     fleet.user.run(f"fairlead snapshot restore {snapshot} --yes {CLUSTER}")
+    fleet.user.run(f"fairlead rollout confirm {CLUSTER} -y")
     fleet.user.run(can_list_pods, 1)
     for member in (alice, bob):
+        member.run("fairlead kubeconfig --merge", 1)
+
+
+def test_takeover_keeps_members_and_the_revocations_just_before_it(fleet, alice, bob):
+    teams = {"carol": "shop", "dave": "shop", "erin": "wiki"}
+    carol, dave, erin = (invite(fleet.user, name, f"--tenant {tenant} --role admin") for name, tenant in teams.items())
+    for member in (carol, dave, erin):
+        member.run(f"fairlead login --force <{member.name}.invitation")
+    secret = carol.run("fairlead user create deploy --role developer --out - | base64 -w0")
+    ci = Member(fleet.user, "deploy", f"FAIRLEAD_CREDENTIAL={secret}")
+    delete_tenant(fleet, "wiki")
+    fleet.user.run("fairlead user revoke dave --tenant shop -y")
+
+    cut_power(LAB.nodes[0])
+    fleet.user.run(f"fairlead controller --host {LAB.nodes[1]} restore {SSH_OPTIONS}")
+
+    for member in (carol, ci):
+        assert [tenant["name"] for tenant in member.json("fairlead tenant ls")] == ["shop"]
+    for member in (alice, bob, dave, erin):
+        assert "shop" not in member.run("fairlead tenant ls -o json || true")
         member.run("fairlead kubeconfig --merge", 1)
