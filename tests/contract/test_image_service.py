@@ -30,8 +30,10 @@ from fairlead_agent.runtime.port import Login
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.variant import detect_architecture
 from fairlead_cli.images import archive
+from fairlead_testing.images.fleet_images import compute_digest
 from fairlead_testing.images.small_registry import SmallRegistry
 from fairlead_testing.network_namespaces import listen_in_process
+from fairlead_wire.images.tenant_names import PRIVATE_LAYER_TRAILER
 from fairlead_wire.protocol.pod_runtimes import (
     CONTAINERD_HOME,
     CONTAINERD_HOSTS,
@@ -44,6 +46,7 @@ pytestmark = [pytest.mark.root, pytest.mark.external, pytest.mark.timeout(1800)]
 
 SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
 UNREACHABLE = "127.0.0.1:1"
+PRIVATE = "lab.fairlead.internal/shop/web"
 CONFIG = f"""version = 3
 imports = []
 disabled_plugins = ["io.containerd.internal.v1.opt"]
@@ -70,6 +73,10 @@ def build_tar(files: dict[str, bytes]) -> bytes:
             member.size = len(content)
             tar.addfile(member, io.BytesIO(content))
     return buffer.getvalue()
+
+
+def build_layer(trailer: bytes = b"") -> bytes:
+    return build_tar({"file": secrets.token_bytes()}) + trailer
 
 
 def encode_field(number: int, value: bytes) -> bytes:
@@ -179,8 +186,8 @@ def start_registry(node):
     """A function that starts a registry with a new image, in containerd's network."""
     registries = []
 
-    def start(login=""):
-        registries.append(SmallRegistry(build_tar({"file": secrets.token_bytes()}), listen_in_process(node.pid)))
+    def start(login="", layer=b""):
+        registries.append(SmallRegistry(layer or build_layer(), listen_in_process(node.pid)))
         registries[-1].login = login
         return registries[-1]
 
@@ -290,16 +297,85 @@ def test_own_images_come_only_from_the_fleet(node, start_registry):
     assert mirror.paths == []
 
 
-def test_tenant_image_comes_only_from_the_fleet_and_only_under_its_name(node, start_registry):
-    fleet, other = start_registry(), start_registry()
-    name = "lab.fairlead.internal/shop/web"
-    accesses = {"lab.fairlead.internal": ExternalRegistry((other.address,))}
-    node.set_sources(ImageSources((fleet.address,), {f"{name}:1": FleetImage(fleet.digest, fleet.image_id)}, accesses))
-    assert_pulls_from(node, f"{name}:1", fleet)
-    for reference in (f"{name}:2", f"{name}@{other.digest}", f"{other.address}/app@{fleet.digest}"):
-        with pytest.raises(grpc.RpcError, match="fairlead images ls"):
-            node.pull(reference)
+@pytest.fixture
+def cache_private_image(node, start_registry):
+    """A function that pulls a tenant's image with the given layers, and returns the fleet's registry."""
+
+    def cache(*layers):
+        fleet = start_registry(layer=layers[0])
+        fleet.blobs |= {compute_digest(layer): layer for layer in layers}
+        fleet.set_layers(*map(compute_digest, layers))
+        node.set_sources(ImageSources((fleet.address,), {f"{PRIVATE}:1": FleetImage(fleet.digest, fleet.image_id)}))
+        assert_pulls_from(node, f"{PRIVATE}:1", fleet)
+        return fleet
+
+    return cache
+
+
+def assert_is_refused(node, name):
+    with pytest.raises(grpc.RpcError, match="fairlead images ls"):
+        node.pull(name)
+    assert node.call("ImageStatus", name) == b""
+
+
+def test_tenant_image_comes_only_from_the_fleet(node, start_registry):
+    other = start_registry()
+    node.set_sources(ImageSources(accesses={"lab.fairlead.internal": ExternalRegistry((other.address,))}))
+    for name in (f"{PRIVATE}:2", f"{PRIVATE}@{other.digest}"):
+        assert_is_refused(node, name)
     assert other.paths == []
+
+
+@pytest.mark.parametrize("reference", ["same manifest", "diff ID", "chain ID", "blob"])
+@pytest.mark.parametrize("path", ["app", "lab.fairlead.internal/blog/app"])
+def test_tenant_layers_are_refused_in_another_image(node, start_registry, cache_private_image, reference, path):
+    layers = [build_layer(PRIVATE_LAYER_TRAILER), build_layer(PRIVATE_LAYER_TRAILER)]
+    base, top = map(compute_digest, layers)
+    fleet = cache_private_image(*layers)
+    other = start_registry(layer=build_layer(PRIVATE_LAYER_TRAILER))
+    chain_id = compute_digest(f"{base} {top}".encode())
+    diff_ids = {"same manifest": [base, top], "diff ID": [base], "chain ID": [chain_id], "blob": [top]}
+    other.set_layers(*diff_ids[reference])
+    assert_is_refused(node, f"{other.address}/{path}:1")
+    assert_is_refused(node, f"{other.address}/{path}@{other.digest}")
+    for name in (f"{PRIVATE}:1", f"{PRIVATE}@{fleet.digest}", f"{fleet.address}/{PRIVATE}:1"):
+        assert_pulls_from(node, name, fleet)
+
+
+def test_tenant_layer_stays_private_until_its_last_snapshot_is_deleted(node, start_registry, cache_private_image):
+    layer = build_layer(PRIVATE_LAYER_TRAILER)
+    digest = compute_digest(layer)
+    root = Path(f"/proc/{node.pid}/root/run/root")
+    fleet = cache_private_image(layer)
+    next(root.glob(f"*/blobs/{digest.replace(':', '/')}")).unlink()  # as with `discard_unpacked_layers`
+    cache_private_image(build_layer(PRIVATE_LAYER_TRAILER))
+    assert_is_refused(node, fleet.reference)
+
+    assert (root / "private-layers" / digest).exists()
+    node.call("RemoveImage", fleet.image_id)
+    cache_private_image(build_layer(PRIVATE_LAYER_TRAILER))
+    assert not (root / "private-layers" / digest).exists()
+
+
+@pytest.mark.parametrize("trailer", [PRIVATE_LAYER_TRAILER, b""], ids=["member", "admin without the CLI"])
+def test_tenant_copy_does_not_block_the_public_image(node, start_registry, cache_private_image, trailer):
+    layer = build_layer()
+    cache_private_image(layer + trailer)
+    upstream = start_registry(layer=layer)
+    assert_pulls_from(node, upstream.reference, upstream)
+
+
+def test_tenant_image_cannot_run_from_the_cache_after_its_deletion(node, cache_private_image):
+    fleet = cache_private_image(build_layer(PRIVATE_LAYER_TRAILER))
+    names = (f"{PRIVATE}:1", f"{PRIVATE}@{fleet.digest}", f"{fleet.address}/{PRIVATE}@{fleet.digest}")
+    for name in names:
+        assert_pulls_from(node, name, fleet)
+    node.set_sources(ImageSources())  # The fleet's images are unknown.
+    assert node.call("ImageStatus", f"{PRIVATE}:1") != b""
+    node.set_sources(ImageSources((fleet.address,), {"docker.io/library/other:1": FleetImage("", "")}))
+    for name in names:
+        assert_is_refused(node, name)
+    assert node.call("ImageStatus", fleet.image_id) != b""  # for running containers and garbage collection
 
 
 def test_failed_pull_reports_the_error_of_every_source(node, start_registry):

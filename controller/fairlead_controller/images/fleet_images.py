@@ -182,8 +182,7 @@ class StoredImages:
     def find_missing_blobs(self, digests: Iterable[str]) -> tuple[str, ...]:
         return self._blobs.find_missing(digests)
 
-    async def read_blob(self, digest: str, chunk_bytes: int) -> AsyncGenerator[bytes]:
-        offset = 0
+    async def read_blob(self, digest: str, chunk_bytes: int, offset: int = 0) -> AsyncGenerator[bytes]:
         while chunk := await self._blobs.run_in_thread(self._blobs.read_range, digest, offset, chunk_bytes):
             offset += len(chunk)
             yield chunk

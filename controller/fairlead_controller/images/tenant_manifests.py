@@ -12,7 +12,7 @@ from typing import Any
 
 from fairlead_controller.images.manifests import Manifest
 from fairlead_wire.errors import Invalid
-from fairlead_wire.images.tenant_names import TENANT_ANNOTATIONS
+from fairlead_wire.images.tenant_names import PRIVATE_LAYER_TRAILER
 
 MAX_MANIFEST_BYTES = 64 * 1024
 MAX_CONFIG_BYTES = 1024 * 1024
@@ -38,12 +38,11 @@ def check_metadata_sizes(manifest: Manifest) -> None:
         )
 
 
-def check_annotations(manifest: Manifest) -> None:
-    """Raise `Invalid` if a manifest could be that of a public image."""
-    annotations = json.loads(manifest.text).get("annotations")
-    if not (isinstance(annotations, dict) and TENANT_ANNOTATIONS.items() <= annotations.items()):
+def check_trailer(layer_end: bytes) -> None:
+    """Raise `Invalid` unless a layer is marked as private. Nodes let any image use an unmarked layer."""
+    if layer_end != PRIVATE_LAYER_TRAILER:
         raise Invalid(
-            f"The manifest of a tenant's image must have the annotations {json.dumps(TENANT_ANNOTATIONS)}.",
+            "Each layer of a tenant's image must end with the trailer that marks the layer as private.",
             "Push the image with `fairlead images push`.",
         )
 

@@ -281,8 +281,8 @@ class FleetImages(Protocol):
         """Return the digests of the blobs that are not stored. Raises `Invalid` for a malformed digest."""
         ...
 
-    def read_blob(self, digest: str, chunk_bytes: int) -> AsyncGenerator[bytes]:
-        """Yield a stored blob in chunks, without verifying it. Raises `FairleadError`."""
+    def read_blob(self, digest: str, chunk_bytes: int, offset: int = 0) -> AsyncGenerator[bytes]:
+        """Yield a stored blob in chunks from `offset`, without verifying it. Raises `FairleadError`."""
         ...
 
     async def read_debian_packages(self, layers: Sequence[str]) -> tuple[DebianPackage, ...]:

@@ -10,10 +10,11 @@ from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.references import to_familiar_name
 
 TENANT_DOMAIN = "fairlead.internal"
-TENANT_ANNOTATIONS = {"io.fairlead.tenant-image": "true"}
-"""Required in a member's manifest, so that a copy of a public image has another digest.
+PRIVATE_LAYER_TRAILER = bytes(2048) + b"fairlead.internal/private-layer\n".ljust(512, b"\0")
+"""The last bytes of each layer of a tenant's image. Readers of a tar archive stop at the zeros.
 
-Nodes refuse the digest of a tenant's image under any other name.
+Nodes refuse a layer with this trailer in any other image. A tenant's copy of a public layer has another digest, so
+the public layer stays usable. deploy/images/go/image-service/private_layers.go has the same bytes.
 """
 
 

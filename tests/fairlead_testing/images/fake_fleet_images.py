@@ -51,7 +51,7 @@ class FakeFleetImages:
         stored = self._get_blob_sizes()
         return tuple(digest for digest in digests if digest not in stored)
 
-    def read_blob(self, digest: str, chunk_bytes: int) -> AsyncGenerator[bytes]:
+    def read_blob(self, digest: str, chunk_bytes: int, offset: int = 0) -> AsyncGenerator[bytes]:
         raise NotImplementedError
 
     async def read_debian_packages(self, layers: Sequence[str]) -> tuple[DebianPackage, ...]:

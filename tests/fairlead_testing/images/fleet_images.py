@@ -90,10 +90,11 @@ def build_small_image(
     kind: str = OCI_MANIFEST_TYPE,
     architecture: str = "amd64",
     labels: Mapping[str, str] | None = None,
+    trailer: bytes = b"",
     **overrides: Any,
 ) -> SmallImage:
     """Build an image with one single-file layer for each content. `overrides` replaces manifest fields."""
-    layers = [_build_layer(number, content) for number, content in enumerate(contents)]
+    layers = [_build_layer(number, content) + trailer for number, content in enumerate(contents)]
     rootfs = {"type": "layers", "diff_ids": [compute_digest(layer) for layer in layers]}
     settings = {"Labels": labels} if labels else {}
     config = json.dumps({"architecture": architecture, "os": "linux", "config": settings, "rootfs": rootfs}).encode()

@@ -6,6 +6,7 @@ import json
 import socket
 import threading
 from base64 import b64encode
+from collections.abc import Sequence
 from hashlib import sha256
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -34,7 +35,7 @@ class SmallRegistry:
         self.paths: list[str] = []
         self.blobs = {_compute_digest(layer): layer}
         self._layer = layer
-        self._manifest = self._build_manifest(layer)
+        self._manifest = self._build_manifest([_compute_digest(layer)])
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), self._build_handler(), bind_and_activate=False)
         self._server.socket.close()
         self._server.socket = listener or socket.create_server(("127.0.0.1", 0))
@@ -74,13 +75,17 @@ class SmallRegistry:
         digest = _compute_digest(self._layer)
         self.blobs[digest] = self._layer[:-1] + bytes([self._layer[-1] ^ 1])
 
+    def set_layers(self, *diff_ids: str) -> None:
+        """Serve an image with these layers, whether or not `blobs` has them. All have the same size."""
+        self._manifest = self._build_manifest(diff_ids)
+
     def close(self) -> None:
         self.gate.set()
         self._server.shutdown()
         self._server.server_close()
 
-    def _build_manifest(self, layer: bytes) -> bytes:
-        rootfs = {"type": "layers", "diff_ids": [_compute_digest(layer)]}
+    def _build_manifest(self, diff_ids: Sequence[str]) -> bytes:
+        rootfs = {"type": "layers", "diff_ids": diff_ids}
         config = json.dumps(
             {"architecture": detect_architecture(), "os": "linux", "config": {}, "rootfs": rootfs}
         ).encode()
@@ -90,7 +95,7 @@ class SmallRegistry:
                 "schemaVersion": 2,
                 "mediaType": MANIFEST,
                 "config": {"mediaType": CONFIG, "size": len(config), "digest": _compute_digest(config)},
-                "layers": [{"mediaType": LAYER, "size": len(layer), "digest": _compute_digest(layer)}],
+                "layers": [{"mediaType": LAYER, "size": len(self._layer), "digest": digest} for digest in diff_ids],
             }
         ).encode()
 

@@ -17,7 +17,9 @@ from pydantic import TypeAdapter
 from fairlead.api.v1 import images_pb2 as pb
 from fairlead.api.v1 import images_pb2_grpc
 from fairlead_cli import contexts
+from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
+from fairlead_cli.images.private_layers import mark_layers_private
 from fairlead_controller.api.actions import tenant_images
 from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
 from fairlead_controller.model.edition import Edition
@@ -29,16 +31,16 @@ from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, compute_digest, upload_image
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.tenant_names import PRIVATE_LAYER_TRAILER
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import Role
 
 SHOP, BLOG = "lab.fairlead.internal/shop/", "lab.fairlead.internal/blog/"
 REGISTRY = "192.0.2.10:7072"
-QUOTA_BYTES = 35_000
-"""Has room for three images with one layer of 10 KiB."""
-SHOP_SPEC = "    shop: {images: 0.035M, namespaces: {staging: {}}}\n"
-ANNOTATIONS = {"io.fairlead.tenant-image": "true"}
+QUOTA_BYTES = 42_000
+"""Has room for three images with one layer of 10 KiB and its trailer."""
+SHOP_SPEC = "    shop: {images: 0.042M, namespaces: {staging: {}}}\n"
 TENANTS = f"  tenants:\n    blog: {{}}\n{SHOP_SPEC}"
 
 
@@ -108,7 +110,7 @@ def blog(beside: ThreadedServer, agent: FakeAgent) -> Member:
 
 
 def build_version(number: int, **settings: Any) -> SmallImage:
-    return build_small_image(b"version %d" % number, **{"annotations": ANNOTATIONS, **settings})
+    return build_small_image(b"version %d" % number, trailer=PRIVATE_LAYER_TRAILER, **settings)
 
 
 def build_workload(namespace: str, image: str) -> dict[str, Any]:
@@ -280,9 +282,10 @@ def test_manifest_limit_counts_bytes(shop: Member) -> None:
         shop.push(f"{SHOP}web:1", SmallImage(manifest, image.blobs))
 
 
-def test_copy_cannot_have_the_digest_of_a_public_image(shop: Member) -> None:
-    with pytest.raises(Invalid):
-        shop.push(f"{SHOP}copy:1", build_small_image(b"public"))
+@pytest.mark.parametrize("trailer", [b"", PRIVATE_LAYER_TRAILER + b"more"], ids=["missing", "not last"])
+def test_layers_must_end_with_the_trailer(shop: Member, trailer: bytes) -> None:
+    with pytest.raises(Invalid, match="trailer"):
+        shop.push(f"{SHOP}copy:1", build_small_image(b"public", trailer=trailer))
 
 
 def test_holders_store_the_images_of_tenants_last(beside: ThreadedServer, shop: Member) -> None:
@@ -375,7 +378,7 @@ def test_commands_add_the_prefix_and_report_deleted_tags(
     beside: ThreadedServer, agent: FakeAgent, fairlead: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     names = ["web:1", "shop/web:2", f"{SHOP}web:3", "web:4"]
-    local = {name: build_version(number) for number, name in enumerate(names)}
+    local = {name: build_small_image(name.encode()) for name in names}
     local["large:1"] = build_small_image(b"x" * QUOTA_BYTES)
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
@@ -394,7 +397,7 @@ def test_commands_add_the_prefix_and_report_deleted_tags(
     assert "lab-1" not in pushes[-1].err
     fairlead("images", "push", "large:1").expect_error("quota")
     fairlead("images", "push", "web:1", "--as", f"{BLOG}web:1").expect_error(SHOP)
-    assert "of 34 KiB" in fairlead("images", "ls").err
+    assert "of 41 KiB" in fairlead("images", "ls").err
 
     agent.objects["pods"] = [build_workload("shop", f"{SHOP}web:2")]
     fairlead("images", "rm", "web:2", "--yes").expect_error("--force")
@@ -402,12 +405,23 @@ def test_commands_add_the_prefix_and_report_deleted_tags(
     assert list_tags(beside) == ["web:4"]
 
 
+@pytest.mark.parametrize("trailer", [b"", PRIVATE_LAYER_TRAILER], ids=["public", "already private"])
+def test_each_layer_gets_one_trailer(tmp_path: Path, trailer: bytes) -> None:
+    layer = archive.add_blob(tmp_path, b"files" + trailer)
+    config = archive.add_blob(tmp_path, b'{"os": "linux", "rootfs": {}}')
+    image = mark_layers_private(archive.Image(config, (layer, layer), ()), tmp_path)
+    expected = b"files" + PRIVATE_LAYER_TRAILER
+    assert [b"".join(layer.read_chunks()) for layer in image.layers] == [expected] * 2
+    rootfs = {"diff_ids": [compute_digest(expected)] * 2}
+    assert json.loads(image.config.path.read_bytes()) == {"os": "linux", "rootfs": rootfs}
+
+
 def test_push_needs_no_writable_home(
     beside: ThreadedServer, agent: FakeAgent, fairlead: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     created = fairlead("user", "create", "ci", "--role", "developer", "--tenant", "shop", "--out", "-")
     assert created.code == 0, created.err
-    image = build_version(1)
+    image = build_small_image(b"local")
     monkeypatch.setattr(EngineImages, "get_image_id", lambda *_: image.image_id)
     monkeypatch.setattr(EngineImages, "save", lambda _, name, out: save_image(image, out))
     for name in [name for name in os.environ if name.startswith(("FAIRLEAD_", "XDG_"))]:

@@ -30,6 +30,7 @@ from fairlead_cli.framework.output import (
 from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
+from fairlead_cli.images.private_layers import mark_layers_private
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.render import show_progress
 from fairlead_cli.images.upload import ImageUpload, UploadResult, list_fleet_images, upload_images
@@ -45,7 +46,7 @@ from fairlead_wire.errors import Missing
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import normalize_platform
-from fairlead_wire.images.tenant_names import TENANT_ANNOTATIONS, is_tenant_image, qualify_tenant_image
+from fairlead_wire.images.tenant_names import is_tenant_image, qualify_tenant_image
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import TenantScope
 
@@ -299,10 +300,9 @@ def _push_image(context: typer.Context, docker: EngineImages, name: str, referen
         step = StepReporter("push", report, time.monotonic)
         step.update(f"exporting from {docker.host}")
         image = _export_image(docker, name, scratch)
-        document = archive.build_manifest(image)
         if is_tenant_image(reference):
-            document["annotations"] = TENANT_ANNOTATIONS
-        manifest = archive.encode_canonical_json(document)
+            image = mark_layers_private(image, scratch)
+        manifest = archive.encode_canonical_json(archive.build_manifest(image))
         outgoing = ImageUpload(reference, manifest, (image.config, *image.layers))
         result = run_with_client(context, lambda client: upload_images(client, [outgoing], step))
         step.finish("sent")

@@ -23,9 +23,9 @@ from fairlead_controller.images.image_config import parse_image_config
 from fairlead_controller.images.manifests import Manifest, build_fleet_image, parse_manifest
 from fairlead_controller.images.tenant_manifests import (
     MAX_CONFIG_BYTES,
-    check_annotations,
     check_layers,
     check_metadata_sizes,
+    check_trailer,
 )
 from fairlead_controller.images.tenant_uploads import QUOTA_HINT, TenantUploads
 from fairlead_controller.model.cluster_spec import ClusterConfig
@@ -50,6 +50,7 @@ from fairlead_wire.display.formatting import format_size
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused, Unreachable
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.layout import parse_digest_hex
+from fairlead_wire.images.tenant_names import PRIVATE_LAYER_TRAILER
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import TenantScope
 from fairlead_wire.util.cancellation import run_shielded
@@ -131,7 +132,6 @@ class TenantImages:
             raise Invalid(f"Cannot push {reference}: Fairlead creates the build tags.", "Choose another tag.")
         manifest = parse_manifest(content)
         check_metadata_sizes(manifest)
-        check_annotations(manifest)
         await self._require_isolation()
         async with self._locks[scope]:
             quota_bytes = get_quota_bytes(await self.read_spec(scope), scope)
@@ -186,14 +186,22 @@ class TenantImages:
         """Return the image of a manifest. Raises `Missing` or `Invalid` unless the tenant has all of its content."""
         if missing := await self.find_missing_blobs(scope, [blob.digest for blob in manifest.blobs]):
             raise Missing(f"The image's blob {missing[0]} has not been uploaded.", "Push the image again.")
-        config = b""
-        with _hide_storage_errors():
-            async for chunk in self._deps.images.read_blob(manifest.config.digest, MAX_CONFIG_BYTES):
-                config += chunk
-                if len(config) > MAX_CONFIG_BYTES:
-                    break
+        config = await self._read_blob(manifest.config.digest, 0, MAX_CONFIG_BYTES)
         check_layers(manifest, config)
+        trailer_bytes = len(PRIVATE_LAYER_TRAILER)
+        for layer in manifest.layers:
+            check_trailer(await self._read_blob(layer.digest, max(0, layer.size - trailer_bytes), trailer_bytes))
         return build_fleet_image(reference, manifest, self._deps.clock.now(), parse_image_config(config))
+
+    async def _read_blob(self, digest: str, offset: int, max_bytes: int) -> bytes:
+        """Return a blob's content from `offset`. The result is longer than `max_bytes` if that content is."""
+        content = b""
+        with _hide_storage_errors():
+            async for chunk in self._deps.images.read_blob(digest, max_bytes, offset):
+                content += chunk
+                if len(content) > max_bytes:
+                    break
+        return content
 
     async def _choose_expired(self, scope: TenantScope, image: FleetImage, quota_bytes: int) -> Sequence[str]:
         """Return the tags that must be deleted to make room for an image.

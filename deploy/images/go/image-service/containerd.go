@@ -13,6 +13,7 @@ import (
 )
 
 const (
+	namespace      = "k8s.io"
 	indexTimeout   = time.Minute
 	commandTimeout = 30 * time.Second
 )
@@ -105,7 +106,7 @@ func (c containerd) waitForIndex(ctx context.Context, name string, isExpected fu
 }
 
 func (c containerd) buildCtr(ctx context.Context, arguments ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, "ctr", append([]string{"--address", c.address, "--namespace", "k8s.io"}, arguments...)...)
+	return exec.CommandContext(ctx, "ctr", append([]string{"--address", c.address, "--namespace", namespace}, arguments...)...)
 }
 
 func (c containerd) runCtr(ctx context.Context, input io.Reader, arguments ...string) error {

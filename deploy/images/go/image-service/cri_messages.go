@@ -1,6 +1,7 @@
 package main
 
-// This file reads and writes the few fields of CRI messages that the service needs (api.proto of k8s.io/cri-api).
+// This file reads and writes the few fields of CRI messages that the service needs (api.proto of k8s.io/cri-api),
+// and of containerd's snapshots.proto.
 
 import (
 	"encoding/binary"
@@ -16,7 +17,14 @@ const (
 	usernameField      = 1 // of AuthConfig
 	passwordField      = 2
 	serverAddressField = 4
-	repoDigestsField   = 3 // of Image
+	verboseField       = 2 // of ImageStatusRequest
+	infoField          = 2 // of ImageStatusResponse
+	mapValueField      = 2
+	filesystemsField   = 1 // of ImageFsInfoResponse
+	filesystemIDField  = 2 // of FilesystemUsage
+	snapshotterField   = 1 // of StatSnapshotRequest and ListSnapshotsRequest
+	snapshotKeyField   = 2 // of StatSnapshotRequest
+	parentField        = 2 // of a snapshot's Info
 )
 
 // encodeImage returns the body of an ImageStatusRequest.
@@ -30,12 +38,42 @@ func decodeImage(body []byte) string {
 	return string(readFirstField(readFirstField(unframe(body))))
 }
 
-// decodeRepoDigests returns `image.repo_digests` of an ImageStatusResponse.
-func decodeRepoDigests(body []byte) (names []string) {
-	for _, name := range readFields(readFirstField(unframe(body)), repoDigestsField) {
-		names = append(names, string(name))
+// encodeVerboseStatus returns the body of an ImageStatusRequest whose response includes the image's configuration.
+func encodeVerboseStatus(name string) []byte {
+	message := protowire.AppendTag(appendImage(nil, name), verboseField, protowire.VarintType)
+	return frame(protowire.AppendVarint(message, 1))
+}
+
+// decodeImageInfo returns `info["info"]` of an ImageStatusResponse, which is JSON.
+func decodeImageInfo(body []byte) []byte {
+	for _, entry := range readFields(unframe(body), infoField) {
+		if string(readFirstField(entry)) == "info" {
+			return readField(entry, mapValueField)
+		}
 	}
-	return names
+	return nil
+}
+
+// decodeMountpoints returns each `image_filesystems.fs_id.mountpoint` of an ImageFsInfoResponse.
+func decodeMountpoints(body []byte) (paths []string) {
+	for _, usage := range readFields(unframe(body), filesystemsField) {
+		paths = append(paths, string(readFirstField(readField(usage, filesystemIDField))))
+	}
+	return paths
+}
+
+// encodeSnapshotRequest returns the body of a StatSnapshotRequest, or of a ListSnapshotsRequest if `key` is empty.
+func encodeSnapshotRequest(snapshotter, key string) []byte {
+	message := appendField(nil, snapshotterField, []byte(snapshotter))
+	if key != "" {
+		message = appendField(message, snapshotKeyField, []byte(key))
+	}
+	return frame(message)
+}
+
+// decodeSnapshotParent returns `info.parent` of a StatSnapshotResponse.
+func decodeSnapshotParent(body []byte) string {
+	return string(readField(readFirstField(unframe(body)), parentField))
 }
 
 // decodePulledID returns `image_ref` of a PullImageResponse.
@@ -91,7 +129,11 @@ func removeField(message []byte, removed protowire.Number) (kept []byte) {
 }
 
 func readFirstField(message []byte) []byte {
-	if values := readFields(message, 1); len(values) > 0 {
+	return readField(message, 1)
+}
+
+func readField(message []byte, number protowire.Number) []byte {
+	if values := readFields(message, number); len(values) > 0 {
 		return values[0]
 	}
 	return nil

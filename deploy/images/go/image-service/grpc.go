@@ -67,7 +67,7 @@ func (c grpcClient) call(ctx context.Context, method string, body []byte) reply 
 	if err != nil {
 		return replyWithError(err)
 	}
-	request.Header = http.Header{"Content-Type": {contentType}, "Te": {"trailers"}}
+	request.Header = http.Header{"Content-Type": {contentType}, "Te": {"trailers"}, "Containerd-Namespace": {namespace}}
 	response, err := c.transport.RoundTrip(request)
 	if err != nil {
 		return replyWithError(err)

@@ -25,9 +25,10 @@ type imageService struct {
 	next      grpcClient
 	docker    *dockerImages
 	slowHosts *slowHosts
+	private   privateLayers
 }
 
-func serveImages(address, containerdAddress, records, pauseImage string) error {
+func serveImages(address, containerdAddress, root, pauseImage string) error {
 	if err := os.MkdirAll(filepath.Dir(address), 0o711); err != nil {
 		return err
 	}
@@ -40,9 +41,10 @@ func serveImages(address, containerdAddress, records, pauseImage string) error {
 		return err
 	}
 	next := newGRPCClient(containerdAddress)
+	records := filepath.Join(root, "docker-ids")
 	docker := &dockerImages{containerd: containerd{containerdAddress, next}, records: records, pauseImage: pauseImage}
 	go keepImage(docker, pauseImage)
-	http.Handle(servicePath, imageService{next, docker, &slowHosts{failedAt: map[string]time.Time{}}})
+	http.Handle(servicePath, imageService{next, docker, &slowHosts{failedAt: map[string]time.Time{}}, privateLayers{next, root}})
 	server := http.Server{Protocols: unencryptedHTTP2()}
 	return server.Serve(listener)
 }
@@ -88,11 +90,32 @@ func (s imageService) status(ctx context.Context, request []byte) reply {
 	if response.status != statusOK || err != nil {
 		return response
 	}
+	id := decodeImage(response.body)
+	if id == "" || id == name { // An admission policy keeps tenants from using IDs.
+		return response
+	}
 	sources, _ := readPullSources() // A damaged file must not stop pods whose image is on the node.
 	pushedID := sources.findPushedID(image)
-	isReplaced := pushedID != "" && pushedID != decodeImage(response.body)
-	if isReplaced || sources.resolvesToForeignDigest(image, response.body) {
+	isReplaced := pushedID != "" && pushedID != id
+	if isReplaced || s.checkAccess(ctx, image, id, sources) != nil {
 		return reply{body: frame(nil), status: statusOK}
 	}
 	return response
+}
+
+// checkAccess returns an error unless pods may run an image under a name. The admission policy limits who can use a
+// tenant's name, so private layers can run only under a name that the fleet still lists for them.
+func (s imageService) checkAccess(ctx context.Context, image reference.Named, id string, sources pullSources) error {
+	isFleetUnknown := len(sources.FleetImages) == 0
+	if sources.hasImage(image, id) || (isFleetUnknown && isTenantImage(image.Name())) {
+		return nil
+	}
+	if isTenantImage(image.Name()) {
+		return errPushedImage
+	}
+	isPrivate, err := s.private.areUsedBy(ctx, id)
+	if isPrivate {
+		return errPrivateLayers
+	}
+	return err
 }

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"runtime"
 	"syscall"
 )
@@ -26,7 +25,7 @@ func main() {
 	log.SetFlags(0)
 
 	go func() {
-		log.Fatal("Error: image service: ", serveImages(*imageAddress, *address, filepath.Join(*root, "docker-ids"), *pauseImage))
+		log.Fatal("Error: image service: ", serveImages(*imageAddress, *address, *root, *pauseImage))
 	}()
 	if err := runContainerd("--config", *config, "--root", *root); err != nil {
 		log.Fatal("containerd stopped: ", err)

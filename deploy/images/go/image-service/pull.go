@@ -21,6 +21,8 @@ var (
 		"Check `fairlead images ls`, and run `fairlead bundle import FILE` if the image is missing")
 	errPushedImage = errors.New("The fleet registry did not provide this image, and no other registry may replace it. " +
 		"Check that the controller is running, and that `fairlead images ls` lists the image for this node's platform")
+	errPrivateLayers = errors.New("This image refers to layers of another image, which may be private to a tenant. " +
+		"To run a tenant's image, use the name that `fairlead images ls` lists")
 )
 
 // pull handles a PullImageRequest.
@@ -41,12 +43,16 @@ func (s imageService) pull(ctx context.Context, request []byte) reply {
 			return response
 		}
 		id = decodePulledID(response.body)
-		status := s.next.call(ctx, imageStatusMethod, encodeImage(image.String()))
-		if status.status != statusOK {
-			return status
+	}
+	if err := s.checkAccess(ctx, image, id, sources); err != nil {
+		return replyWithError(err) // containerd keeps the name, which `status` reports as missing.
+	}
+	if strings.Contains(image.Name(), tenantHostSuffix) {
+		if err := s.private.record(ctx, id); err != nil {
+			return replyWithError(err)
 		}
-		if sources.resolvesToForeignDigest(image, status.body) {
-			return replyWithError(errPushedImage)
+		if err := s.private.deleteUnusedRecords(ctx); err != nil {
+			log.Print(err)
 		}
 	}
 	pulled, isInFleet := sources.findByID(id)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
@@ -95,35 +94,15 @@ func isTenantImage(name string) bool {
 	return strings.HasSuffix(strings.ToLower(host), tenantHostSuffix)
 }
 
-// hasForeignDigest returns whether a reference has the digest of a tenant's image under another name. containerd would
-// take that image from its content store as soon as any registry confirms the digest. The controller requires an
-// annotation in a member's manifest, so a copy of a public image never has the public digest.
-func (s pullSources) hasForeignDigest(image reference.Named) bool {
-	pinned, isPinned := image.(reference.Digested)
-	if !isPinned {
-		return false
+// hasImage returns whether the fleet lists an image ID under a name. The fleet's registry and its seeds also serve a
+// tenant's image under their address.
+func (s pullSources) hasImage(image reference.Named, id string) bool {
+	_, path, _ := strings.Cut(image.String(), "/")
+	if stripped, err := reference.ParseDockerRef(path); err == nil && isTenantImage(path) {
+		image = stripped
 	}
-	isForeign := false
-	for name, found := range s.FleetImages {
-		if found.Digest != pinned.Digest().String() {
-			continue
-		}
-		// The fleet's registry and its seeds serve an image under their address.
-		if strings.HasPrefix(name, image.Name()+":") || strings.HasPrefix(name, reference.Path(image)+":") {
-			return false
-		}
-		isForeign = isForeign || isTenantImage(name)
-	}
-	return isForeign
-}
-
-// resolvesToForeignDigest applies hasForeignDigest to the digests that an image's registry has returned. It ignores
-// the other repositories in the ImageStatusResponse, because a tenant's copy of a public image has the same ID.
-func (s pullSources) resolvesToForeignDigest(image reference.Named, status []byte) bool {
-	return !isTenantImage(image.Name()) && slices.ContainsFunc(decodeRepoDigests(status), func(name string) bool {
-		pinned, err := reference.ParseDockerRef(name)
-		return err == nil && pinned.Name() == image.Name() && s.hasForeignDigest(pinned)
-	})
+	found, _ := s.findFleetImage(image)
+	return found.ID == id
 }
 
 // listCandidates returns the names to try, in order. The fleet's have a digest, so a seed cannot substitute an image.
@@ -140,7 +119,7 @@ func (s pullSources) listCandidates(image reference.Named) (candidates []candida
 	}
 	_, isPinned := image.(reference.Digested)
 	isPushedTag := isListed && !inFleet.IsPublic && !isPinned
-	if isPushedTag || isOwnImage(image) || isTenantImage(image.Name()) || s.hasForeignDigest(image) {
+	if isPushedTag || isOwnImage(image) || isTenantImage(image.Name()) {
 		return candidates
 	}
 	registry, path, _ := strings.Cut(image.String(), "/")

@@ -346,8 +346,8 @@ class PutFleetImageRequest(_message.Message):
     """The fully qualified image reference, such as `registry.k8s.io/etcd:3.7.3-0`."""
     manifest: _builtins.bytes
     """The image manifest, in OCI or Docker version 2, schema 2 format. The image replaces only the image of its own
-    platform, which is read from the image configuration. A tenant's member must send uncompressed layers, and set the
-    manifest's annotation `io.fairlead.tenant-image` to `true`.
+    platform, which is read from the image configuration. A tenant's member must send uncompressed layers, and
+    each layer must end with 2048 zero bytes, the line `fairlead.internal/private-layer`, and 480 zero bytes.
     """
     def __init__(
         self,
