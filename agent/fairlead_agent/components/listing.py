@@ -156,9 +156,9 @@ def _keep_only_release(item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _keep_only_usage(item: Mapping[str, Any]) -> dict[str, Any]:
-    """Reduce a pod's metrics to its namespace and the usage of its containers."""
+    """Reduce a pod's metrics to its name, its namespace and the usage of its containers."""
     containers = [{"usage": container.get("usage", {})} for container in item.get("containers") or ()]
-    return {"metadata": {"namespace": item["metadata"]["namespace"]}, "containers": containers}
+    return {**_keep_only_name(item), "containers": containers}
 
 
 def _trim_metadata(item: Mapping[str, Any]) -> dict[str, Any]:

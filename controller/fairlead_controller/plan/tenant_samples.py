@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -14,9 +14,13 @@ from fairlead_controller.model.tenant_usage import Amounts, TenantSample
 from fairlead_controller.model.volume_usage import UsageState
 from fairlead_controller.plan.quantities import QUANTITY_PATTERN, parse_quantity
 from fairlead_controller.plan.status.volume_usage import attribute_usage
+from fairlead_wire.applications.fields import get_time
+from fairlead_wire.kubernetes.object_fields import get_list
 
 MAX_MEASUREMENT_AGE_SECONDS = 13 * 3600
 """An agent measures even its largest volumes every 12 hours. The report of a lost node stays."""
+METRICS_DELAY_SECONDS = 60
+"""metrics-server reports a container only after two scrapes."""
 QUOTA_NAME = "tenant"
 _MAX_QUANTITY = Decimal(2**63)
 
@@ -27,6 +31,7 @@ class Reading(NamedTuple):
     namespace: str
     amounts: Amounts
     pods: int = 0
+    pod_name: str = ""
 
 
 def read_quota(quota: Mapping[str, Any]) -> Reading | None:
@@ -42,7 +47,27 @@ def read_pod_metrics(pod: Mapping[str, Any]) -> Reading:
     """Return the CPU and memory that a pod's containers use."""
     usages = [container.get("usage", {}) for container in pod.get("containers") or ()]
     cpu, memory = (sum(to_number(usage.get(key)) for usage in usages) for key in ("cpu", "memory"))
-    return Reading(pod["metadata"]["namespace"], Amounts(cpu, memory))
+    return Reading(pod["metadata"]["namespace"], Amounts(cpu, memory), pod_name=pod["metadata"]["name"])
+
+
+def list_doubtful_namespaces(spec: ClusterConfig, quotas: Sequence[Reading], pods: Sequence[Reading]) -> list[str]:
+    """Return the tenants' namespaces whose quota does not confirm that every pod has metrics.
+
+    A quota also counts pods that do not run, so only the pods themselves show whether metrics are missing.
+    """
+    if not pods:
+        return []
+    measured = Counter(pod.namespace for pod in pods)
+    complete = {quota.namespace for quota in quotas if measured[quota.namespace] >= quota.pods}
+    return [namespace for namespace in spec.tenant_namespaces if namespace not in complete]
+
+
+def is_unmeasured(pod: Mapping[str, Any], measured_names: Collection[str], now: float) -> bool:
+    """Return whether a pod has no metrics although its containers run, as on a node that metrics-server misses."""
+    if pod["metadata"]["name"] in measured_names or "deletionTimestamp" in pod["metadata"]:
+        return False
+    starts = [get_time(item, "state", "running", "startedAt") for item in get_list(pod, "status", "containerStatuses")]
+    return bool(starts) and all(0 < start <= now - METRICS_DELAY_SECONDS for start in starts)
 
 
 def to_number(quantity: object) -> float:
@@ -56,16 +81,23 @@ def to_number(quantity: object) -> float:
 
 
 def build_samples(
-    spec: ClusterConfig, quotas: Sequence[Reading], pods: Sequence[Reading], inventory: VolumeInventory, at: float
+    spec: ClusterConfig,
+    quotas: Sequence[Reading],
+    pods: Sequence[Reading],
+    inventory: VolumeInventory,
+    at: float,
+    unmeasured_namespaces: Collection[str] = (),
 ) -> dict[str, TenantSample]:
     """Return a sample by tenant name. A list that could not be read is empty.
 
-    A cluster always runs system pods, so metrics-server has no data yet if it returns no pod at all.
+    A cluster always runs system pods, so metrics-server has no data yet if it returns no pod at all. A tenant's
+    used CPU and memory are also unknown if it has one of the `unmeasured_namespaces`.
     """
     owners = spec.tenant_namespaces
     quotas_by_tenant = _group_by_tenant(quotas, owners)
     pods_by_tenant = _group_by_tenant(pods, owners)
     sizes = _list_volume_sizes(inventory, owners, at)
+    unmeasured_tenants = {owners[namespace] for namespace in unmeasured_namespaces}
     samples = {}
     for name, tenant in spec.tenants.items():
         own_quotas = quotas_by_tenant[name]
@@ -77,7 +109,7 @@ def build_samples(
             at,
             requested,
             pod_count if is_complete else None,
-            _sum_amounts(pods_by_tenant[name]) if has_metrics else None,
+            _sum_amounts(pods_by_tenant[name]) if has_metrics and name not in unmeasured_tenants else None,
             _sum_sizes(sizes[name], requested),
         )
     return samples

@@ -1,6 +1,7 @@
 """Samples the tenants of each cluster every minute, and adds the samples to their daily totals.
 
 A sample takes two cluster-wide lists and one write, for any number of tenants. A cluster without tenants is not read.
+A namespace's pods are listed only if it has fewer metrics than pods, to distinguish pending pods from missing metrics.
 The previous sample is kept only in memory, so the time before a restart, a restore or a takeover is never counted
 again. `model.tenant_usage` has the arithmetic.
 """
@@ -8,8 +9,9 @@ again. `model.tenant_usage` has the arithmetic.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from itertools import compress
 from typing import Any
 
 import structlog
@@ -19,7 +21,15 @@ from fairlead_controller.api.actions.live_objects import list_summaries
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.tenant_usage import DailyUsage, TenantSample, add_span, list_counted_days
-from fairlead_controller.plan.tenant_samples import QUOTA_NAME, Reading, build_samples, read_pod_metrics, read_quota
+from fairlead_controller.plan.tenant_samples import (
+    QUOTA_NAME,
+    Reading,
+    build_samples,
+    is_unmeasured,
+    list_doubtful_namespaces,
+    read_pod_metrics,
+    read_quota,
+)
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError
 
@@ -28,6 +38,9 @@ _log = structlog.get_logger(__name__)
 INTERVAL_SECONDS = 60.0
 TIMEOUT_SECONDS = 45.0
 """A slow cluster must not delay the next round so much that the other clusters have a gap."""
+PODS_TIMEOUT_SECONDS = 10.0
+MAX_PARALLEL_LISTS = 3
+"""An agent has four threads for lists."""
 
 
 async def record_tenant_usage_forever(deps: ApiDependencies) -> None:
@@ -52,14 +65,33 @@ async def _record_cluster(deps: ApiDependencies, cluster: Cluster) -> None:
         _try_list(deps, cluster.name, quota_query, read_quota),
         _try_list(deps, cluster.name, listing_pb2.ListObjects(resource="podmetrics"), read_pod_metrics),
     )
+    turns = asyncio.Semaphore(MAX_PARALLEL_LISTS)
+    doubtful = list_doubtful_namespaces(cluster.spec.spec, quotas, pods)
+    gaps = await asyncio.gather(*(_has_gap(deps, cluster.name, namespace, pods, turns) for namespace in doubtful))
+    unmeasured = list(compress(doubtful, gaps))
     inventory = await deps.volumes.get_inventory(cluster.name)
-    samples = build_samples(cluster.spec.spec, quotas, pods, inventory, deps.clock.now())
+    samples = build_samples(cluster.spec.spec, quotas, pods, inventory, deps.clock.now(), unmeasured)
     previous = deps.tenant_samples.get(cluster.name, {})
     deps.tenant_samples[cluster.name] = samples
     try:
         await deps.store.write_relaxed(partial(_add_samples, name=cluster.name, previous=previous, samples=samples))
     except FairleadError as error:
         _log.warning("cannot store the usage of tenants", cluster=cluster.name, error=error.message)
+
+
+async def _has_gap(
+    deps: ApiDependencies, cluster: str, namespace: str, metrics: Sequence[Reading], turns: asyncio.Semaphore
+) -> bool:
+    """Return whether a running pod of a namespace has no metrics, or its pods cannot be listed."""
+    query = listing_pb2.ListObjects(resource="pods", namespace=namespace, field_selector="status.phase=Running")
+    names = {item.pod_name for item in metrics if item.namespace == namespace}
+    check = partial(is_unmeasured, measured_names=names, now=deps.clock.now())
+    try:
+        async with asyncio.timeout(PODS_TIMEOUT_SECONDS), turns:
+            return any(await list_summaries(deps, cluster, query, check))
+    except (FairleadError, TimeoutError) as error:
+        _log.debug("cannot list a tenant's pods", cluster=cluster, namespace=namespace, error=str(error))
+        return True
 
 
 async def _try_list(

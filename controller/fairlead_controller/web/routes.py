@@ -14,7 +14,7 @@ from starlette.datastructures import QueryParams
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
-from starlette.routing import Mount, Route
+from starlette.routing import BaseRoute, Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -31,6 +31,7 @@ from fairlead_controller.web.pages import MEMBER_PAGE, PATHS, PageRequest, Pages
 from fairlead_controller.web.security import SecurityMiddleware
 from fairlead_controller.web.sign_in import SessionAuthenticator, get_client_address
 from fairlead_controller.web.sso import START_PATH, SsoSignIn
+from fairlead_controller.web.stream_limits import StreamLimiter, TooManyStreams
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Unidentified, Unreachable
 from fairlead_wire.security.identity import Principal, Role
 
@@ -49,12 +50,20 @@ class Routes:
         self._pages = pages
         self._authenticator = authenticator
         self._closing = closing
+        self._streams = StreamLimiter()
         # A tunnel has no fixed URL that a provider could redirect to, and its user is already logged in.
         self._sso = SsoSignIn(deps, authenticator) if authenticator.is_https else None
 
     def build_app(self, hosts: Sequence[str]) -> ASGIApp:
         """Build the dashboard's ASGI application, which responds only to the given hostnames."""
-        routes = [
+        app = Starlette(
+            routes=self.list_routes(), exception_handlers={FairleadError: _handle_error, 404: _handle_error}
+        )
+        return SecurityMiddleware(GZipMiddleware(app, compresslevel=5), hosts)
+
+    def list_routes(self) -> list[BaseRoute]:
+        """Return all routes of this listener."""
+        routes: list[BaseRoute] = [
             *(Route(path, partial(self._serve_page, page)) for path, page in PATHS.items()),
             *(Route(f"/live/{{version}}{path}", partial(self._serve_stream, page)) for path, page in PATHS.items()),
             Route("/login", self._log_in, methods=["GET", "POST"]),
@@ -65,8 +74,7 @@ class Routes:
         if self._sso:
             routes.append(Route(START_PATH, partial(self._run_sso_step, self._sso.start)))
             routes.append(Route(DASHBOARD_CALLBACK_PATH, partial(self._run_sso_step, self._sso.finish)))
-        app = Starlette(routes=routes, exception_handlers={FairleadError: _handle_error, 404: _handle_error})
-        return SecurityMiddleware(GZipMiddleware(app, compresslevel=5), hosts)
+        return routes
 
     async def _serve_page(self, name: str, request: Request) -> Response:
         """Authenticate and authorize the request, and return the page's HTML."""
@@ -87,7 +95,11 @@ class Routes:
             stream = EventStream(receive, send)
             await stream.start()
             try:
-                await self._send_updates(name, request, stream)
+                call, view = await self._authenticate_page_request(name, request)
+                with self._streams.admit(call.principal.tenant):
+                    await self._send_updates(call, view, request, stream)
+            except TooManyStreams:
+                await stream.send_event("busy")
             except (Unidentified, Denied, Missing):
                 # Browsers hide the status. Reloading the page shows the error.
                 await stream.send_event("over")
@@ -97,9 +109,8 @@ class Routes:
 
         return respond
 
-    async def _send_updates(self, name: str, request: Request, stream: EventStream) -> None:
+    async def _send_updates(self, call: CallContext, view: PageRequest, request: Request, stream: EventStream) -> None:
         """Send a page's fragments and logs until the browser disconnects, the session ends or the server stops."""
-        call, view = await self._authenticate_page_request(name, request)
         page = self._pages.get_page(view)
         async with authorize_as_rpc(self._deps, call, page.method, page.request):
             # Render before the first heartbeat, so that a page that fails to render never shows as live.

@@ -18,8 +18,7 @@ from fairlead_controller.model.user import SessionKind
 from fairlead_controller.web.pages import Pages
 from fairlead_controller.web.routes import Routes
 from fairlead_controller.web.sign_in import SessionAuthenticator
-
-MAX_CONNECTIONS = 1000
+from fairlead_controller.web.stream_limits import MAX_CONNECTIONS
 
 
 class _EmbeddedServer(uvicorn.Server):

@@ -6,8 +6,9 @@ import asyncio
 import csv
 import json
 import re
-from contextlib import closing, contextmanager
+from contextlib import AsyncExitStack, closing, contextmanager
 from dataclasses import replace
+from datetime import UTC, datetime
 from http.client import HTTPConnection
 
 import pytest
@@ -17,16 +18,22 @@ from fairlead.api.v1 import tenants_pb2
 from fairlead_cli import contexts
 from fairlead_cli.commands import status
 from fairlead_cli.render.tenants import format_usage_csv, list_usage_records
+from fairlead_controller.api.services.sso import DASHBOARD_CALLBACK_PATH
 from fairlead_controller.model.tenant_usage import DAY_SECONDS, Month
+from fairlead_controller.model.user import SessionKind
 from fairlead_controller.process.tenant_usage_recorder import record_tenant_usage
-from fairlead_controller.web.pages import MEMBER_PAGE, PATHS
+from fairlead_controller.web import stream_limits
+from fairlead_controller.web.pages import MEMBER_PAGE, Pages
+from fairlead_controller.web.routes import Routes
+from fairlead_controller.web.sign_in import SessionAuthenticator
+from fairlead_controller.web.sso import START_PATH
 from fairlead_testing.applications.agent import run_application_agent
 from fairlead_testing.applications.api import FakeKubernetes
 from fairlead_testing.applications.objects import HOST, build_ingress, build_node, build_site, build_workload
 from fairlead_testing.applications.pods import build_pod, build_unscheduled_pod, crashing, mark_unready
 from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
 from fairlead_testing.controller.cluster_client import SPEC
-from fairlead_wire.security.identity import Role
+from fairlead_wire.security.identity import TENANT_ROLES, Role, TenantScope
 
 SHOP = "    shop: {cpu: 4, domains: [example.com], namespaces: {staging: {}}}\n"
 NEIGHBOR = "    shop-rival: {}\n"
@@ -39,7 +46,10 @@ def build_quota(namespace, cpu, name="tenant"):
 
 
 def build_metrics(namespace, cpu):
-    return {"metadata": {"namespace": namespace}, "containers": [{"usage": {"cpu": cpu, "memory": "256Mi"}}] * 2}
+    return {
+        "metadata": {"name": "web", "namespace": namespace},
+        "containers": [{"usage": {"cpu": cpu, "memory": "256Mi"}}] * 2,
+    }
 
 
 class Lab:
@@ -137,6 +147,19 @@ def test_outages_are_gaps_and_no_time_is_counted_twice(lab):
     assert (usage["cpu_requested_hours"], usage["cpu_used_hours"]) == (0.15, 0.025)
     assert "0.15 (30%)" in lab.run("tenant usage shop").out
     assert lab.read("tenant ls")[0]["cpu"]["requested"] is None
+
+
+def test_a_running_pod_without_metrics_is_a_gap_only_for_its_tenant(lab):
+    def read_used(age):
+        started_at = datetime.fromtimestamp(lab.start - (age or 0), UTC).isoformat()
+        state = {"running": {"startedAt": started_at}} if age else {"waiting": {}}
+        pod = {"metadata": {"name": "db", "namespace": "shop"}, "status": {"containerStatuses": [{"state": state}]}}
+        lab.agent.objects["pods"] = [pod]
+        lab.sample(0)
+        return [sample.used and sample.used.cpu for sample in lab.beside.server.deps.tenant_samples["lab"].values()]
+
+    assert read_used(age=3600) == [None, 2]
+    assert read_used(age=5) == read_used(age=None) == [0.5, 2]
 
 
 def test_a_cluster_without_tenants_is_not_read(lab, monkeypatch):
@@ -242,40 +265,90 @@ class Browser:
             yield connection.getresponse()
 
     def get(self, path):
+        return self.send("GET", path)
+
+    def open_stream(self, path):
+        return self._request("GET", f"/live/0{path}")
+
+    def send(self, method, path):
         """Return the status, and the target of a redirect or else the page."""
-        with self._request("GET", path) as response:
+        with self._request(method, path) as response:
             return response.status, response.headers["Location"] or response.read().decode()
 
     def read_stream(self, path):
         """Return a page's live stream up to its first update, or to its end."""
         text = ""
-        with self._request("GET", f"/live/0{path}") as response:
+        with self.open_stream(path) as response:
             while not ("</section>" in text and text.endswith("\n\n")) and (line := response.readline()):
                 text += line.decode()
         return text
 
 
-async def test_a_member_can_open_only_the_tenants_own_page(lab):
+def list_requests(deps):
+    """Return the method and a path for every route of the dashboard. The last request signs out."""
+    authenticator = SessionAuthenticator(deps, SessionKind.BROWSER)
+    requests = []
+    for route in Routes(deps, Pages(deps), authenticator, asyncio.Event()).list_routes():
+        name = "lab-1" if "/nodes/" in route.path else "lab"
+        path = route.path_format.format(name=name, version="0", path="live.js")
+        requests += [(method, path) for method in sorted(getattr(route, "methods", {"GET"}) - {"HEAD"})]
+    return sorted(requests, key=lambda request: request[1] == "/logout")
+
+
+@pytest.mark.parametrize("role", TENANT_ROLES)
+async def test_no_dashboard_route_shows_a_member_more_than_the_tenants_own_page(lab, role):
     await asyncio.to_thread(lab.sample, 0, 1)
-    await asyncio.to_thread(lab.deploy)
-    async with run_web_command("test") as admin_link, run_web_command("member") as member_link:
+    await asyncio.to_thread(lab.deploy, build_ingress("shop-rival/web", "rival.example.org"))
+    lab.add_context("colleague", role, "lab/shop")
+    expected_statuses = {"/": 303, "/tenants": 200, "/login": 200, "/metrics": 401, "/static/live.js": 200}
+    expected_statuses |= {START_PATH: 404, DASHBOARD_CALLBACK_PATH: 404}  # A tunnel has no single sign-on.
+    async with run_web_command("test") as admin_link, run_web_command("colleague") as member_link:
         admin, member = Browser(admin_link), Browser(member_link)
-        # The admin's requests fill the caches of the pages.
-        for path in ("/tenants", "/tenants?name=lab/shop-rival"):
-            assert "shop-rival" in admin.get(path)[1]
-            assert "rival" not in member.get(path)[1] + member.read_stream(path)
+        assert "shop-rival" in admin.get("/tenants")[1]
         assert member.get("/") == (303, "/tenants")
         _, page = member.get("/tenants")
         assert re.findall('href="([^"]*)"', re.search("<nav.*</nav>", page, re.DOTALL)[0]) == ["/tenants"]
         assert HOST in page
-        assert HOST in member.read_stream("/tenants")
-        for path in (path.format(name="lab") for path, name in PATHS.items() if name != MEMBER_PAGE):
-            admin.get(path)
-            assert member.get(path)[0] == (303 if path == "/" else 403), path
-            stream = member.read_stream(path)
-            assert ("event: over" in stream, "<" in stream) == (True, False), path
-        assert member.get("/metrics")[0] == 401
-    assert (await asyncio.to_thread(lab.run, "metrics show", "member")).code == 1
+
+        for method, path in list_requests(lab.beside.server.deps):
+            for query in ("", "?name=lab/shop-rival"):
+                if method == "POST":
+                    status, text = member.send(method, path + query)
+                    assert status == (303 if path == "/logout" else 403), path
+                elif path.startswith("/live/"):
+                    text = member.read_stream(path.removeprefix("/live/0") + query)
+                    is_own = path == f"/live/0/{MEMBER_PAGE}"
+                    assert ("event: over" in text, "<" in text, HOST in text) == (not is_own, is_own, is_own), path
+                else:
+                    admin.get(path + query)  # fills the page's cache
+                    status, text = member.get(path + query)
+                    assert status == expected_statuses.get(path, 403), path
+                assert not re.search(r"\brival|lab-1", text.replace(path, "")), path
+    assert (await asyncio.to_thread(lab.run, "metrics show", "colleague")).code == 1
+
+
+async def test_a_tenant_cannot_use_up_the_dashboards_streams(lab, monkeypatch):
+    monkeypatch.setattr(stream_limits, "MAX_TENANT_STREAMS", 2)
+    monkeypatch.setattr(stream_limits, "MAX_MEMBER_STREAMS", 3)
+    lab.add_context("neighbor", Role.TENANT_ADMIN, "lab/shop-rival")
+    async with AsyncExitStack() as stack:
+        links = [await stack.enter_async_context(run_web_command(name)) for name in ("member", "neighbor", "test")]
+        member, neighbor, admin = map(Browser, links)
+
+        def is_admitted(browser):
+            return stack.enter_context(browser.open_stream("/tenants")).readline() != b"event: busy\n"
+
+        assert [is_admitted(member) for _ in range(3)] == [True, True, False]
+        assert [is_admitted(neighbor) for _ in range(2)] == [True, False]
+        assert [is_admitted(admin) for _ in range(3)] == [True] * 3
+        assert member.get("/tenants")[0] == 200
+
+
+def test_a_closed_stream_no_longer_counts():
+    limiter = stream_limits.StreamLimiter()
+    for _ in range(stream_limits.MAX_TENANT_STREAMS + 1):
+        with pytest.raises(ConnectionError), limiter.admit(TenantScope("lab", "shop")):
+            raise ConnectionError
 
 
 @pytest.mark.browser

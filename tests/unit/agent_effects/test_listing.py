@@ -73,6 +73,18 @@ async def test_only_the_names_of_helm_releases_leave_the_node(lister, apiserver)
     assert "owner=helm" in read_query(apiserver.requests[0])["labelSelector"]
 
 
+async def test_large_labels_and_annotations_do_not_enlarge_the_metrics(lister, apiserver, monkeypatch):
+    monkeypatch.setattr(listing, "MAX_PAGE_BYTES", 1000)
+    large = {f"key-{number}": "x" * 63 for number in range(1000)}
+    pod = {"metadata": {"name": "web", "namespace": "shop"}, "containers": [{"usage": {"cpu": "1"}}]}
+    item = {**pod, "metadata": {**pod["metadata"], "labels": large, "annotations": large}}
+    apiserver.answers["/apis/metrics.k8s.io/v1beta1/pods"] = (200, json.dumps({"items": [item]}))
+
+    page = await lister.list_page(ListObjects(resource="podmetrics"))
+
+    assert json.loads(page.items) == [pod]
+
+
 async def test_an_error_is_not_an_empty_list(lister, apiserver):
     apiserver.answers["/api/v1/pods"] = (500, '{"message": "etcd is down"}')
     with pytest.raises(HostFailure, match="etcd is down"):
@@ -106,11 +118,13 @@ async def test_requested_deprecated_apis_come_from_the_metrics(lister, apiserver
         await lister.list_deprecated_apis()
 
 
-async def test_pod_metrics_have_only_the_namespace_and_the_usage(lister, apiserver):
+async def test_pod_metrics_have_only_the_name_and_the_usage(lister, apiserver):
     usage = {"cpu": "5n", "memory": "1Ki"}
     item = {"metadata": {"name": "web", "namespace": "shop"}, "containers": [{"name": "nginx", "usage": usage}]}
     apiserver.answers["/apis/metrics.k8s.io/v1beta1/pods"] = (200, json.dumps({"items": [item], "metadata": {}}))
 
     page = await lister.list_page(ListObjects(resource="podmetrics"))
 
-    assert json.loads(page.items) == [{"metadata": {"namespace": "shop"}, "containers": [{"usage": usage}]}]
+    assert json.loads(page.items) == [
+        {"metadata": {"name": "web", "namespace": "shop"}, "containers": [{"usage": usage}]}
+    ]

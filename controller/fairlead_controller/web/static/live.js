@@ -1,6 +1,7 @@
 // Keeps the page up to date. The controller sends HTML fragments, and each replaces the element with the same id.
 
 const SILENCE_TIMEOUT_SECONDS = 15; // Three heartbeat intervals.
+const BUSY_RETRY_SECONDS = 15;
 const MAX_LOG_LINES = 10000;
 const FOCUSABLE = "a, button, [tabindex]";
 
@@ -15,6 +16,7 @@ function connect() {
   source = new EventSource(`/live/${version}${location.pathname}${location.search}`);
   source.onopen = () => byId("log")?.replaceChildren(); // The server sends the last log lines again.
   source.onerror = handleDisconnect;
+  source.addEventListener("busy", handleBusy);
   for (const [kind, handle] of Object.entries({ beat() {}, parts: receiveFragments, lines: appendLogLines, over: () => location.reload() })) {
     source.addEventListener(kind, (event) => {
       lastEventAt = new Date();
@@ -30,6 +32,12 @@ function handleDisconnect() {
   source.close();
   showStatus("away", "Disconnected", `The controller has not responded since ${formatTime(lastEventAt)}, so this page may be out of date. Clusters keep running without the controller.`);
   schedule(connect, 1 + Math.random());
+}
+
+function handleBusy() {
+  source.close();
+  showStatus("away", "Not live", "Too many dashboard pages are open, so this page may be out of date. Close other pages, or reload this page.");
+  schedule(connect, BUSY_RETRY_SECONDS * (1 + Math.random()));
 }
 
 // Browsers allow six connections per host, so a hidden page releases its connection.

@@ -33,7 +33,7 @@ class ListObjects(_message.Message):
     `tokensecrets` returns only the names and namespaces of the service account token Secrets.
     `helmreleases` returns only the names and namespaces of Helm's releases. It requires the capability `helm`, as does
     `customresourcedefinitions`.
-    `podmetrics` returns the namespace and the containers' usage of all pods, from metrics-server.
+    `podmetrics` returns the name, the namespace and the containers' usage of all pods, from metrics-server.
     """
     namespace: _builtins.str
     """The namespace to list. Empty for all namespaces."""
