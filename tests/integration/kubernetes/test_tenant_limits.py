@@ -121,6 +121,20 @@ def test_pod_can_use_only_a_listed_priority_class(api, namespace, name, is_rejec
     assert "`priorityClasses`" in message if is_rejected else not message
 
 
+@pytest.mark.parametrize(
+    ("namespace", "count", "is_rejected"), [("shop", 100, False), ("shop", 200, True), ("old", 200, False)]
+)
+def test_size_of_a_pods_labels_is_limited(api, namespace, count, is_rejected):
+    pod = build_pod()
+    pod["metadata"]["labels"] = {f"key-{number}": "x" * 63 for number in range(count)}
+
+    def has_expected_result():
+        message = get_rejection(create(api, namespace, "pods", pod))
+        return "KiB of labels" in message if is_rejected else not message
+
+    eventually(has_expected_result, "the policy is active")
+
+
 def test_default_priority_class_is_allowed(api):
     create_priority_class(api, "normal", globalDefault=True)
     eventually(lambda: create(api, "old", "pods", build_pod()).get("spec", {}).get("priority") == 1000, "it is used")

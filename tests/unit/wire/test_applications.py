@@ -392,6 +392,17 @@ async def test_focus_selects_a_site_or_workloads(focus, found, similar):
     assert ([item.name for item in report.focused], report.similar_names) == (found, similar)
 
 
+async def test_large_labels_and_annotations_do_not_enlarge_the_report():
+    large = {f"key-{number}": "x" * 63 for number in range(5000)}
+    pod = build_pod(crashing(), 5)
+    pod["metadata"] |= {"labels": pod["metadata"]["labels"] | large, "annotations": large}
+
+    report = await summarize(build_site(pod))
+
+    assert report.failing_sites == 1
+    assert len(repr(report)) < 20 * MAX_TEXT_LENGTH
+
+
 async def test_lists_are_limited_to_the_worst_and_the_totals_count_every_page():
     count = 2 * PAGE_SIZE + MAX_REPORTS
     objects = build_site(build_ingress("shop/last", "z.example.com", service="gone"))

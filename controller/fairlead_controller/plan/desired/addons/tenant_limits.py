@@ -36,6 +36,7 @@ _VALUE_SIZES = {
     "configmaps": {"data": "size(bytes(value))", "binaryData": _BASE64_SIZE},
 }
 """A CEL expression for the bytes in one value, by resource and field."""
+_MAX_POD_LABELS_KIB = 8
 _MAX_EVENT_KIB = 16
 _EVENT_FIELDS = {
     "": ("message reportingComponent source.?component source.?host", "involvedObject"),
@@ -81,6 +82,7 @@ def build_policies(edition: Edition) -> Iterator[Document]:
     if edition >= Edition.TENANT_MEMBERS:
         yield from _build_priority_policy()
         yield from _build_size_policies()
+        yield from _build_pod_label_policy()
         yield from _build_event_policies()
         yield from _build_bandwidth_policies()
         yield from _build_user_namespace_policies()
@@ -154,6 +156,23 @@ def _build_size_policies() -> Iterator[Document]:
             ),
             when=IS_NOT_CLUSTER_ADMIN,
         )
+
+
+def _build_pod_label_policy() -> Iterator[Document]:
+    """Limit a pod's labels, because metrics-server returns those of all pods in one response, which has no pages.
+
+    Kubernetes limits the total size of annotations, but not of labels.
+    """
+    size = "metadata.?labels.orValue({}).transformList(key, value, size(key) + size(value)).sum()"
+    return admission.build_validating_policy(
+        "fairlead-tenant-size-of-pod-labels",
+        admission.build_match_constraints("pods", label=_OBJECT_SIZE_LABEL),
+        (
+            f"object.{size} <= {_MAX_POD_LABELS_KIB * 1024} || "
+            f"(oldObject != null && object.{size} <= oldObject.{size})",
+            f"a tenant's pod can have at most {_MAX_POD_LABELS_KIB} KiB of labels; move the data to annotations",
+        ),
+    )
 
 
 def _build_event_policies() -> Iterator[Document]:
