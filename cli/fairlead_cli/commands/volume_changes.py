@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Sequence
+from copy import deepcopy
 from typing import Any
 
 from fairlead.api.v1 import volumes_pb2
 from fairlead.api.v1.volumes_pb2 import VolumeChange, VolumeOperation
 from fairlead.client.connection import NODE_CALL_SECONDS
 from fairlead_cli.client import Client
+from fairlead_cli.commands.volume_pods import wait_for_pods
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
 from fairlead_cli.framework.options import run_with_client
 from fairlead_cli.framework.output import exit_with_preview, print_document
@@ -145,10 +147,11 @@ def _start_missing(run: OperationRun, cluster: str) -> VolumeChange:
 
 
 def _follow_change(run: OperationRun, cluster: str, change: VolumeChange) -> None:
-    """Follow the operations of a change, update them in place, and print their results."""
+    """Follow the operations of a change, update them in place, print their results, and wait for their pods."""
     if not run.wait:
         run.write(f"To watch the progress, run `{_format_command(run, cluster, 'ls --wait')}`.")
         return
+    started = deepcopy([*change.operations])
     for item, result in zip(change.operations, follow_operations(run, cluster, change.operations), strict=True):
         subject = f"the {item.action} of volume {item.claim}"
         verb = "Canceled" if change.cancels else "Confirmed" if item.phase == "discard" else "Completed"
@@ -164,6 +167,7 @@ def _follow_change(run: OperationRun, cluster: str, change: VolumeChange) -> Non
             run.write(f"The replaced contents are {location}.")
             run.write(f"  To delete them:    {_format_command(run, cluster, f'confirm {item.claim}')}")
             run.write(f"  To return to them: {_format_command(run, cluster, f'undo {item.claim}')}")
+    change.warnings.extend(wait_for_pods(run, cluster, started))
 
 
 def _print_change(change: VolumeChange) -> None:

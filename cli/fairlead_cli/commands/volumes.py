@@ -14,6 +14,7 @@ import typer
 from fairlead.api.v1 import volumes_pb2
 from fairlead_cli.commands.volume_changes import check_change, follow_operations, run_change, send_request
 from fairlead_cli.commands.volume_deletion import run_deletion
+from fairlead_cli.commands.volume_pods import wait_for_pods
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import OperationRun, format_command, handle_interrupt
 from fairlead_cli.framework.options import DryRunFlag, WaitFlag, YesFlag, create_group_app, format_examples
@@ -100,6 +101,7 @@ def ls(
     if wait and (running := [item for volume in listing.volumes for item in volume.operations if item.running]):
         with handle_interrupt(f"{format_command(context)} --wait"):
             followed.operations.extend(follow_operations(run, get_short_name(name), running))
+            wait_for_pods(run, get_short_name(name), running)
         listing = _list_volumes(run, name, claim)
     volumes, now = listing.volumes, time.time()
     print_list(

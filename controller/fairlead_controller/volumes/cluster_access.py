@@ -29,6 +29,7 @@ from fairlead_controller.volumes.coverage import parse_unsupported
 from fairlead_controller.volumes.objects import (
     VolumeUser,
     parse_namespace,
+    parse_readiness,
     parse_released_directories,
     parse_users,
     parse_volumes,
@@ -178,6 +179,10 @@ class ClusterAccess:
         """Return the pods on the cluster's nodes that use a volume."""
         users = parse_users(await self.list_objects("pods", volume.namespace), volume.claim)
         return [user for user in users if user.node in self.members]
+
+    async def read_readiness(self, volume: Volume) -> dict[str, bool]:
+        """Return whether each pod that uses a volume is ready, by NAMESPACE/NAME."""
+        return parse_readiness(await self.list_objects("pods", volume.namespace), volume.claim)
 
     async def request(self, method: str, target: str, body: Object | None = None) -> Object:
         """Send a request to the Kubernetes API. The result is empty if the object does not exist."""

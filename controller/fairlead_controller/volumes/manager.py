@@ -171,6 +171,12 @@ class VolumeManager:
         """Return the filter for a tenant's volumes. Raises `FairleadError` if its namespaces cannot be listed."""
         return await TenantVolumes.open(await ClusterAccess.open(self._deps, cluster), name)
 
+    async def read_readiness(self, cluster: str, operations: Iterable[VolumeOperation]) -> dict[str, dict[str, bool]]:
+        """Return the readiness of the pods that operations have interrupted, by claim. Raises `FairleadError`."""
+        access = replace(await ClusterAccess.open(self._deps, cluster), listings={})
+        interrupting = filter(transitions.has_interrupted_pods, operations)
+        return {item.claim: await access.read_readiness(item.target) for item in interrupting}
+
     async def require_catalog(self) -> VolumeCatalog:
         """Return the catalog of the fleet's S3 storage. Raises `Refused` if none is configured."""
         bucket = await self._get_bucket() if self._get_bucket else None

@@ -18,7 +18,7 @@ from fairlead_controller.plan.operations.restore.volumes import (
     get_storage_root,
     get_volume_node,
 )
-from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list, get_map
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list, get_map, is_pod_ready
 from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 
 MODE_ANNOTATION = "fairlead.dev/backup"
@@ -132,6 +132,18 @@ def parse_users(pods: Iterable[Object], claim: str) -> Iterator[VolumeUser]:
             selected in writers,
             min(_list_probe_limits(spec), default=None),
         )
+
+
+def parse_readiness(pods: Iterable[Object], claim: str) -> dict[str, bool]:
+    """Return whether each pod of a claim is ready or has succeeded, by NAMESPACE/NAME. A pod needs no node."""
+    namespace, _, name = claim.partition("/")
+    readiness = {}
+    for pod in pods:
+        claims = (get_field(item, "persistentVolumeClaim", "claimName") for item in get_list(pod, "spec", "volumes"))
+        phase = get_field(pod, "status", "phase")
+        if name in claims and phase != "Failed" and "deletionTimestamp" not in pod["metadata"]:
+            readiness[f"{namespace}/{pod['metadata']['name']}"] = phase == "Succeeded" or is_pod_ready(pod)
+    return readiness
 
 
 def parse_pod_claims(pods: Iterable[Object], namespace: str, writable_only: bool) -> Iterator[set[str]]:

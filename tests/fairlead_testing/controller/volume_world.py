@@ -42,6 +42,8 @@ class World:
         self.lab = beside.do(beside.keep(run_restorable_cluster(beside.server, 3, spec)))
         self.volumes, self.backups, self.nodes_with_data = [CACHE, DATA], [BACKUP], {"lab-2"}
         self.errors, self.outages = dict[str, FairleadError](), list[FairleadError]()
+        self.pod_states: list[bool | FairleadError | None] = [True]
+        """Whether the pod is ready in each listing, or None if it is absent. The last state remains."""
         storages = FleetSnapshotStorages(beside.server.store, directory, "fleet", BackupKey("", b"key", b""))
         self.bucket: FleetBucket | None = storages.build_bucket(
             S3Settings("b", "", "", "https://s3.invalid", prefix="p")
@@ -56,6 +58,7 @@ class World:
             lambda _: resolve(self.outages.pop() if self.outages else VolumeInventory(tuple(self.volumes))),
         )
         patch.setattr(ClusterAccess, "list_users", lambda *_: resolve([VolumeUser("db-0", "uid", "lab-2")]))
+        patch.setattr(ClusterAccess, "read_readiness", lambda _, volume: resolve(self._read_readiness(volume)))
         patch.setattr(ClusterAccess, "has_directory", lambda _, node, *__: resolve(node in self.nodes_with_data))
         patch.setattr(
             PhaseRunner, "run", lambda runner: resolve(self.errors.get(runner.operation.phase, runner.operation))
@@ -66,6 +69,12 @@ class World:
         patch.setattr(group_phases, "_record_restore", lambda _: resolve(None))
         patch.setattr(disks, "list_disks", self._list_disks)
         patch.setattr("sys.stdin", io.StringIO())
+
+    def _read_readiness(self, volume: Volume) -> dict[str, bool] | FairleadError:
+        state = self.pod_states.pop(0) if self.pod_states[1:] else self.pod_states[0]
+        if isinstance(state, FairleadError):
+            return state
+        return {} if state is None else {f"{volume.namespace}/db-0": state}
 
     async def _list_disks(self, *_: object) -> disks.DiskListing:
         listing = disks.DiskListing()

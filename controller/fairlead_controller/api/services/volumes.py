@@ -274,13 +274,27 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
                     f"Volume operation {min(unknown)!r} not found.", _LIST_HINT, reason=Reason.OPERATION_NOT_FOUND
                 )
             operations = [messages.build_operation(by_id[key]) for key in ids]
+            if not any(item.running for item in operations):
+                pods = await self._list_pods(cluster, [by_id[key] for key in ids]) if request.include_pods else []
+                yield volumes_pb2.WatchVolumeOperationsResponse(operations=operations, pods=pods)
+                return
             if operations != last_sent:
                 yield volumes_pb2.WatchVolumeOperationsResponse(operations=operations)
-            if not any(item.running for item in operations):
-                return
             last_sent = operations
             with suppress(TimeoutError):  # progress within a phase is not published
                 await asyncio.wait_for(self._deps.feed.wait_for_change(TOPIC, version), PROGRESS_SECONDS)
+
+    async def _list_pods(self, cluster: str, operations: Sequence[VolumeOperation]) -> list[volumes_pb2.VolumePods]:
+        async with self._open_tenant(cluster):
+            readiness = await self._manager.read_readiness(cluster, operations)
+        return [
+            volumes_pb2.VolumePods(
+                claim=claim,
+                ready_pods=[name for name, is_ready in pods.items() if is_ready],
+                unready_pods=[name for name, is_ready in pods.items() if not is_ready],
+            )
+            for claim, pods in readiness.items()
+        ]
 
     async def ExportVolumePassword(
         self, request: volumes_pb2.ExportVolumePasswordRequest, context: Any

@@ -61,6 +61,12 @@ def abandon_operation(operation: VolumeOperation) -> VolumeOperation:
     return replace(operation, phase=VolumePhase.AWAIT_CONFIRMATION, error=f"{error} {advice}")
 
 
+def has_interrupted_pods(operation: VolumeOperation) -> bool:
+    """Return whether an operation that no longer runs has reached a phase in which the volume's pods stop or wait."""
+    is_switch = VolumePhase.STOP_PODS in PHASES[operation.action]
+    return is_switch and operation.failed_phase is not VolumePhase.STAGE
+
+
 def get_outage_seconds(phase: VolumePhase) -> float:
     """Return how long a phase waits for an unavailable bucket. Stopped pods get their previous volume back sooner."""
     has_stopped_pods = phase in (VolumePhase.COPY_CHANGES, *_SWITCH)

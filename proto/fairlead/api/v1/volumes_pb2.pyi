@@ -946,8 +946,11 @@ class WatchVolumeOperationsRequest(_message.Message):
 
     CLUSTER_FIELD_NUMBER: _builtins.int
     IDS_FIELD_NUMBER: _builtins.int
+    INCLUDE_PODS_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Required. The resource name of the cluster, in the format `clusters/NAME`."""
+    include_pods: _builtins.bool
+    """If true, the last response has `pods`. The call then fails if the pods cannot be listed."""
     @_builtins.property
     def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the operations. Default: the operations that are running."""
@@ -957,10 +960,11 @@ class WatchVolumeOperationsRequest(_message.Message):
         *,
         cluster: _builtins.str = ...,
         ids: _abc.Iterable[_builtins.str] | None = ...,
+        include_pods: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "ids", b"ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "ids", b"ids", "include_pods", b"include_pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -973,22 +977,62 @@ class WatchVolumeOperationsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     OPERATIONS_FIELD_NUMBER: _builtins.int
+    PODS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def operations(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeOperation]:
         """The current state of all watched operations."""
+
+    @_builtins.property
+    def pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumePods]:
+        """The current pods of each PVC whose operation has interrupted its pods. Requires `include_pods`."""
 
     def __init__(
         self,
         *,
         operations: _abc.Iterable[Global___VolumeOperation] | None = ...,
+        pods: _abc.Iterable[Global___VolumePods] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["operations", b"operations"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["operations", b"operations", "pods", b"pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WatchVolumeOperationsResponse: _TypeAlias = WatchVolumeOperationsResponse  # noqa: Y015
+
+@_typing.final
+class VolumePods(_message.Message):
+    """The pods that use a PVC, without failed and terminating pods."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLAIM_FIELD_NUMBER: _builtins.int
+    READY_PODS_FIELD_NUMBER: _builtins.int
+    UNREADY_PODS_FIELD_NUMBER: _builtins.int
+    claim: _builtins.str
+    """The PVC, as `NAMESPACE/NAME`."""
+    @_builtins.property
+    def ready_pods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The pods that are ready or have succeeded, as `NAMESPACE/NAME`."""
+
+    @_builtins.property
+    def unready_pods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other pods, as `NAMESPACE/NAME`."""
+
+    def __init__(
+        self,
+        *,
+        claim: _builtins.str = ...,
+        ready_pods: _abc.Iterable[_builtins.str] | None = ...,
+        unready_pods: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "ready_pods", b"ready_pods", "unready_pods", b"unready_pods"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumePods: _TypeAlias = VolumePods  # noqa: Y015
 
 @_typing.final
 class ExportVolumePasswordRequest(_message.Message):
