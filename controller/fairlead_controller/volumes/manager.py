@@ -1,40 +1,27 @@
-"""The only writer of volume operations. It schedules backups, and drives each stored operation to its end.
+"""Accepts and schedules volume operations. It is their only writer, through its `OperationDriver`.
 
-An operation passes through the `PHASES` of its action, and then succeeds or awaits a user's confirmation. A failure or
-a cancellation rolls it back, except in the `UNSTOPPABLE_PHASES`. The stored phase is the only state that matters, so
-the next leader can resume any operation, and each phase must be safe to repeat. The claims of one pod form a group,
-whose operations change their phase together. Several groups run at once, so the reconcile loop is not their driver.
-
-One task drives a group through one phase. Every stored change goes through `_commit`, which replaces that task: this
-is how a phase follows another, and how a cancellation interrupts one. A round every 30 seconds starts missing tasks,
-due backups, surveys of the disks and prunes. Failed listings and conflicts therefore need no retries of their own.
+A round every 30 seconds starts missing tasks, due backups, surveys of the disks and prunes. Failed listings and
+conflicts therefore need no retries of their own.
 
 These races shape the code:
 
-- A user can cancel while a phase completes. A task stores its result only if the operations are still as it read them.
-- A canceled task can still be cleaning up. Its replacement waits for its end, so two phases of a group never overlap.
-- A request can be canceled between the write and the start of the task. `_commit` shields both.
 - A plan is computed from a listing, outside any transaction. `submit` refuses it if the volume has changed since.
 - A survey renames directories that a new operation could bind. Both hold the cluster's lock for directories.
-- An etcd restore reverts PersistentVolumes. Phases wait for its end, and then repeat the steps of the whole group.
-- A restored database has operations that its original has continued. They have another lineage, and are abandoned.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Sequence
-from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
-from math import inf
 from weakref import WeakValueDictionary
 
 import structlog
 
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import require_cluster
-from fairlead_controller.backups.objects.outages import Patience, use_patience
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.fleet_state.activities import check_effects
@@ -45,52 +32,33 @@ from fairlead_controller.model.backups.volumes import (
     VolumePhase,
 )
 from fairlead_controller.model.cluster_spec import VolumeBackupSettings
-from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
-from fairlead_controller.model.event import Event
-from fairlead_controller.model.node import Fleet
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.plan.operations import volume_schedule
 from fairlead_controller.plan.operations import volumes as transitions
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
 from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.operations.restore.progress import is_running as is_restoring
 from fairlead_controller.plan.operations.volume_groups import list_group
-from fairlead_controller.plan.placement.nodes import list_placed_ids
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.volumes import drill, survey
-from fairlead_controller.volumes.attempts import Attempt, RetryPolicy
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cleanup import RepositoryCleaner
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.confirmation import check_contents_remain, list_confirmed_together
-from fairlead_controller.volumes.group_phases import GroupRunner
-from fairlead_controller.volumes.phases import PhaseRunner
-from fairlead_controller.volumes.queue import VolumeQueue
-from fairlead_controller.volumes.repository import ResticRepository
+from fairlead_controller.volumes.conflicts import check_not_changing, check_plan_current
+from fairlead_controller.volumes.driver import OperationDriver, fail_all, read_running_group
 from fairlead_controller.volumes.requests import VolumePlanner
-from fairlead_controller.volumes.rest_server import Grant
-from fairlead_controller.volumes.tenant_errors import rewrite_error
 from fairlead_controller.volumes.tenant_limits import check_backups_cancelable, check_request_allowed
 from fairlead_controller.volumes.tenant_scope import TenantVolumes
 from fairlead_controller.volumes.usage import VolumeUsageMonitor
-from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
+from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.reasons import Reason
-from fairlead_wire.util.cancellation import is_cancelled, run_shielded
 from fairlead_wire.util.supervisor import Work
 
-ROUND_SECONDS, RETRY_SECONDS = 30.0, 3.0
-TOPIC = "volumes"
+ROUND_SECONDS = 30.0
 CANCELED = "The operation was canceled."
 _REQUESTS = {VolumeAction.BACKUP: Request.BACK_UP_VOLUME, VolumeAction.MOVE: Request.MOVE_VOLUME}
 _log = structlog.get_logger(__name__)
-
-
-@dataclass
-class _PhaseRetry:
-    """The state between the attempts of one phase. `completed` has the results that need no repetition, by ID."""
-
-    group: Sequence[VolumeOperation]
-    policy: RetryPolicy
-    completed: dict[str, VolumeOperation] = field(default_factory=dict)
 
 
 class VolumeManager:
@@ -100,18 +68,19 @@ class VolumeManager:
         self, deps: BackupDependencies, get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None
     ) -> None:
         self._deps, self._get_bucket = deps, get_bucket
-        self.grants: dict[tuple[str, str], Grant] = {}
-        self.attempts: dict[str, Attempt] = {}
         self._catalog: VolumeCatalog | None = None
         self._listings: dict[str, VolumeInventory] = {}
         self._surveys: dict[str, survey.Survey] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._queue = VolumeQueue()
         self._usage = VolumeUsageMonitor(deps)
         self._cleaner = RepositoryCleaner(deps.store, self.lock_repository)
         self._background = BackgroundTasks(deps.supervisor)
-        self._is_closed = False
+        self._driver = OperationDriver(
+            deps, self._background, self._cleaner, self.lock_repository, self.require_catalog
+        )
+        self.grants = self._driver.grants
+        self.attempts = self._driver.attempts
 
     def start(self) -> None:
         """Resume the stored operations, and start the schedules."""
@@ -119,7 +88,7 @@ class VolumeManager:
 
     async def close(self) -> None:
         """Interrupt all operations. The next leader resumes them."""
-        self._is_closed = True
+        self._driver.close()
         await self._background.close()
 
     async def get_inventory(self, cluster: str) -> VolumeInventory:
@@ -165,7 +134,7 @@ class VolumeManager:
         )
         if errors:
             raise errors[0]
-        return VolumePlanner(access, await self.get_inventory(cluster), await self._read_lineage(), listed_at)
+        return VolumePlanner(access, await self.get_inventory(cluster), await self._driver.read_lineage(), listed_at)
 
     async def open_tenant(self, cluster: str, name: str) -> TenantVolumes:
         """Return the filter for a tenant's volumes. Raises `FairleadError` if its namespaces cannot be listed."""
@@ -228,9 +197,9 @@ class VolumeManager:
             backups: dict[str, VolumeOperation] = {}
             for operation in group:
                 others = [item for item in existing if item.claim == operation.claim]
-                _check_not_changing(others)
+                check_not_changing(others)
                 if operation.action is not VolumeAction.BACKUP:
-                    _check_plan_current(stored, cluster, operation, others, self._deps.clock.now())
+                    check_plan_current(stored, cluster, operation, others, self._deps.clock.now())
                     for backup in (item for item in others if item.action is VolumeAction.BACKUP):
                         backups |= {item.id: item for item in list_group(existing, backup) if item.is_running}
             if tenant:
@@ -238,11 +207,11 @@ class VolumeManager:
             return (
                 []
                 if validate_only
-                else [*_fail_all(backups.values(), f"Canceled for {first.subject}.", CANCELED), *group]
+                else [*fail_all(backups.values(), f"Canceled for {first.subject}.", CANCELED), *group]
             )
 
         async with self._lock_directories(first.cluster):
-            await self._commit(accept)
+            await self._driver.commit(accept)
 
     async def confirm(
         self, cluster: str, claim: str, principal: str, validate_only: bool = False, ids: Container[str] | None = None
@@ -256,16 +225,16 @@ class VolumeManager:
 
         def accept(stored: Repositories) -> list[VolumeOperation]:
             operations = stored.volume_operations.all(cluster)
-            _check_not_changing(item for item in operations if item.claim == claim)
+            check_not_changing(item for item in operations if item.claim == claim)
             confirmed = [item for item in list_confirmed_together(operations, claim) if ids is None or item.id in ids]
             claims = {item.claim for item in confirmed}
-            _check_not_changing(item for item in operations if item.claim in claims)
+            check_not_changing(item for item in operations if item.claim in claims)
             return [replace(item, phase=VolumePhase.DISCARD, principal=principal, error="") for item in confirmed]
 
         await check_contents_remain(access, unconfirmed := await self._deps.store.read(accept))
         if validate_only:
             return unconfirmed
-        return await self._commit(lambda stored: [item for item in accept(stored) if item in unconfirmed])
+        return await self._driver.commit(lambda stored: [item for item in accept(stored) if item in unconfirmed])
 
     async def cancel(self, operation_id: str, principal: str, is_member: bool = False) -> list[VolumeOperation]:
         """Roll back a running operation and its group. Raises `Refused` after its point of no return."""
@@ -278,153 +247,10 @@ class VolumeManager:
                     "Run `fairlead volume ls` to see its state.",
                     reason=Reason.OPERATION_IN_PROGRESS,
                 )
-            canceled = _fail_all(_read_running_group(stored, operation), f"Canceled by {principal}.", CANCELED)
+            canceled = fail_all(read_running_group(stored, operation), f"Canceled by {principal}.", CANCELED)
             return [replace(item, pauses_tenant=bool(item.tenant) and not is_member) for item in canceled]
 
-        return await self._commit(accept)
-
-    async def _commit(self, decide: Callable[[Repositories], list[VolumeOperation]]) -> list[VolumeOperation]:
-        """Store changed operations with their events, and replace the task of each."""
-
-        def write(stored: Repositories) -> list[VolumeOperation]:
-            changed = [replace(item, updated_at=self._deps.clock.now()) for item in decide(stored)]
-            for operation in changed:
-                if event := _build_event(operation):
-                    stored.events.append(event, operation.updated_at)
-                stored.volume_operations.put(operation)
-            return changed
-
-        async def write_and_start() -> list[VolumeOperation]:
-            changed = await self._deps.store.write(write)
-            for operation in {_get_task_key(item): item for item in changed}.values():
-                self._start_phase(operation)
-                if operation.action is not VolumeAction.BACKUP and not operation.changes_volume:
-                    self._deps.reconciler.wake(operation.cluster)  # A node may have been waiting to leave.
-            self._deps.feed.publish(TOPIC)
-            self._deps.feed.publish("events")
-            return changed
-
-        return await run_shielded(write_and_start())
-
-    def _start_phase(self, member: VolumeOperation) -> None:
-        """Run the stored phase of an operation's group, after the task of its previous phase has ended."""
-        key = _get_task_key(member)
-        previous = self._tasks.get(key)
-
-        async def run_after_previous() -> None:
-            if previous:
-                previous.cancel()
-                await run_shielded(asyncio.wait([previous]))
-            if group := await self._deps.store.read(lambda stored: _read_running_group(stored, member)):
-                self.attempts.update({item.id: Attempt() for item in group})
-                try:
-                    with suppress(Missing):  # the cluster was deleted with its operations
-                        await self._advance(group)
-                finally:
-                    for item in group:
-                        self.attempts.pop(item.id, None)
-
-        if not self._is_closed:  # a commit continues while `close` waits
-            self._track_task(key, self._background.start(run_after_previous(), f"volumes: {key}"))
-
-    def _track_task(self, key: str, task: asyncio.Task[None]) -> None:
-        self._tasks[key] = task
-        task.add_done_callback(lambda _: self._tasks.pop(key) if self._tasks.get(key) is task else None)
-
-    async def _advance(self, group: Sequence[VolumeOperation]) -> None:
-        phase = group[0].phase
-        if group[0].lineage != await self._read_lineage() and phase is not VolumePhase.DISCARD:
-            results = [transitions.abandon_operation(item) for item in group]
-        else:
-            results = await self._retry_phase(group)
-
-        def store_results(stored: Repositories) -> list[VolumeOperation]:
-            if any(stored.volume_operations.get(item.id) != item for item in group):
-                return []
-            if phase is not VolumePhase.INSTALL:
-                return results
-            # An undo has put the previous contents back, so the operation that kept them needs no confirmation.
-            undone = (stored.volume_operations.get(item.undoes) for item in results if not item.error)
-            unconfirmed = (item for item in undone if item and not item.is_finished)
-            return [*results, *(replace(item, phase=VolumePhase.SUCCEEDED, error="") for item in unconfirmed)]
-
-        await self._commit(store_results)
-
-    async def _retry_phase(self, group: Sequence[VolumeOperation]) -> list[VolumeOperation]:
-        """Run a phase until it succeeds or fails permanently, and return the operations in their next phase."""
-        retry = _PhaseRetry(group, RetryPolicy(group[0].phase))
-        while True:
-            # The place in the queue is released between attempts, so that a failing phase blocks no other.
-            async with self._queue.wait_for_turn(retry.group[0], partial(self._show_wait, group)) as waited_seconds:
-                retry.policy.deadline += waited_seconds
-                results = await self._attempt_phase(retry)
-            if results is not None:
-                return results
-            await asyncio.sleep(RETRY_SECONDS)
-
-    async def _attempt_phase(self, retry: _PhaseRetry) -> list[VolumeOperation] | None:
-        """Run a phase once. Return the operations in their next phase, or None if the phase must run again."""
-        for operation in retry.group:
-            attempt = self.attempts[operation.id]
-            attempt.started_at = min(attempt.started_at, self._deps.clock.now())
-        access = await ClusterAccess.open(self._deps, retry.group[0].cluster)
-        group = [replace(item, node=access.locate(item.target, item.node)) for item in retry.group]
-        retry.group = group
-
-        if reason := _find_reason_to_stop(group[0], access.state.cluster, self._deps.clock.now()):
-            return _fail_all(group, reason)
-        if is_restoring(access.state.cluster):
-            self._show_wait(group, "Waiting for the restore of the cluster.")
-            retry.policy.deadline = inf
-            retry.completed.clear()  # the restore can revert their work
-            return None
-
-        self._show_wait(group, "")
-        loop = asyncio.get_running_loop()
-        is_overdue = loop.time() > retry.policy.deadline
-        try:
-            runners = [self._build_runner(access, group, item, is_overdue) for item in group]
-            return await GroupRunner(access, runners, retry.completed).run()
-        except Exception as error:  # even after a bug, the pods must get their volumes back
-            reason = _describe_error(error, group[0])
-            self._show_wait(group, reason)
-            transferred_bytes = sum(self.attempts[item.id].transferred_bytes for item in group)
-            if retry.policy.should_retry(error, transferred_bytes, loop.time()):
-                return None
-            return _fail_all(group, reason, str(rewrite_error(error)))
-
-    def _build_runner(
-        self, access: ClusterAccess, group: Sequence[VolumeOperation], operation: VolumeOperation, is_overdue: bool
-    ) -> PhaseRunner:
-        open_repository = partial(self._open_repository, access, operation, partial(self._show_wait, group))
-        partners = tuple(item.claim for item in group if item is not operation)
-        return PhaseRunner(access, operation, open_repository, is_overdue, partners)
-
-    def _show_wait(self, group: Iterable[VolumeOperation], reason: str) -> None:
-        """Show users why a phase waits. An empty reason ends the wait."""
-        for item in group:
-            if attempt := self.attempts.get(item.id):
-                attempt.waits_for = reason
-
-    @asynccontextmanager
-    async def _open_repository(
-        self, access: ClusterAccess, operation: VolumeOperation, show_wait: Callable[[str], None]
-    ) -> AsyncIterator[ResticRepository]:
-        attempt = self.attempts[operation.id]
-        show_wait("Waiting for another operation on the same backups.")
-        if operation.action is not VolumeAction.BACKUP:
-            self._cleaner.interrupt(operation.repository)
-        async with self.lock_repository(operation.repository):
-            show_wait("")
-            repository = ResticRepository(
-                access, await self.require_catalog(), operation.repository, self.grants, attempt.count_bytes
-            )
-            with use_patience(Patience(transitions.get_outage_seconds(operation.phase), show_wait)):
-                try:
-                    yield repository
-                finally:
-                    if not is_cancelled():
-                        await repository.close()
+        return await self._driver.commit(accept)
 
     async def _run_rounds(self) -> None:
         while True:
@@ -442,7 +268,8 @@ class VolumeManager:
 
     def _ensure_task(self, name: str, work: Work) -> None:
         if name not in self._tasks:
-            self._track_task(name, self._background.supervise(name, work))
+            self._tasks[name] = self._background.supervise(name, work)
+            self._tasks[name].add_done_callback(lambda _: self._tasks.pop(name))
 
     async def _visit(self, name: str, work: Callable[[Cluster], Awaitable[None]]) -> None:
         """Run `work` on the current record of a cluster, which can change or disappear before a restart."""
@@ -453,9 +280,7 @@ class VolumeManager:
         """Resume the operations that have no task, delete the obsolete records, and start the due backups."""
         inventory = await self.get_inventory(cluster.name)
         now = self._deps.clock.now()
-        for operation in inventory.operations:
-            if operation.is_running and _get_task_key(operation) not in self._tasks:
-                self._start_phase(operation)
+        self._driver.resume(inventory.operations)
 
         schedule = transitions.get_volume_schedule(cluster)
         obsolete = transitions.list_obsolete_operations(inventory.operations, now)
@@ -535,7 +360,7 @@ class VolumeManager:
                     _log.warning("cannot set aside an outdated volume directory", error=error.message)
                     findings.interval = survey.FOLLOW_UP_SECONDS
                 if findings.recoveries:
-                    await self._commit(
+                    await self._driver.commit(
                         lambda stored: survey.list_own_recoveries(stored, findings) if is_unchanged(stored) else []
                     )
             self._surveys[name] = findings
@@ -543,26 +368,7 @@ class VolumeManager:
     async def _clean_repositories(self) -> None:
         with suppress(FairleadError):  # the bucket's errors have their own warning
             catalog = await self.require_catalog()
-            await self._cleaner.run_round(catalog, await self._read_lineage(), self._deps.clock.now())
-
-    async def _read_lineage(self) -> str:
-        fleet = await self._deps.store.read(lambda stored: stored.fleets.get())
-        return fleet.lineage if fleet else ""
-
-
-def _get_task_key(operation: VolumeOperation) -> str:
-    """Return the name of an operation's task. Discards run alone, because each can wait for another node."""
-    is_together = operation.group and operation.phase is not VolumePhase.DISCARD
-    return f"group/{operation.group}" if is_together else operation.id
-
-
-def _read_running_group(stored: Repositories, member: VolumeOperation) -> list[VolumeOperation]:
-    """Return the running operations that share a task with this one."""
-    candidates = (
-        stored.volume_operations.all(member.cluster) if member.group else [stored.volume_operations.get(member.id)]
-    )
-    group = (item for item in candidates if item and item.is_running and _get_task_key(item) == _get_task_key(member))
-    return sorted(group, key=lambda item: item.claim)
+            await self._cleaner.run_round(catalog, await self._driver.read_lineage(), self._deps.clock.now())
 
 
 def _list_busy_claims(operations: Iterable[VolumeOperation]) -> set[str]:
@@ -570,71 +376,6 @@ def _list_busy_claims(operations: Iterable[VolumeOperation]) -> set[str]:
     return {item.claim for item in operations if item.is_running and item.phase is not VolumePhase.DISCARD}
 
 
-def _fail_all(operations: Iterable[VolumeOperation], error: str, tenant_error: str = "") -> list[VolumeOperation]:
-    return [transitions.fail_operation(item, error, tenant_error) for item in operations]
-
-
-def _find_reason_to_stop(operation: VolumeOperation, cluster: Cluster, now: float) -> str:
-    if cluster.phase is ClusterPhase.DELETING and operation.phase not in transitions.UNSTOPPABLE_PHASES:
-        return "The cluster is being deleted."
-    return volume_schedule.WINDOW_CLOSED if volume_schedule.has_missed_window(operation, cluster, now) else ""
-
-
-def _describe_error(error: Exception, operation: VolumeOperation) -> str:
-    if isinstance(error, FairleadError):
-        return str(error)
-    _log.error("unexpected error in a volume operation", claim=operation.claim, exc_info=error)
-    return f"Internal error: {type(error).__name__}. See the controller's log."
-
-
 def _remove_operations(stored: Repositories, operations: Iterable[VolumeOperation]) -> None:
     for operation in operations:
         stored.volume_operations.remove(operation.id)
-
-
-def _check_not_changing(operations: Iterable[VolumeOperation]) -> None:
-    other = next((item for item in operations if item.changes_volume), None)
-    if other is not None:
-        raise Refused(
-            f"Cannot start another operation: {other.subject} is in progress (phase {other.phase}).",
-            f"Wait for its end, or cancel it with `fairlead volume undo {other.claim}`.",
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
-
-
-def _check_plan_current(
-    stored: Repositories, cluster: Cluster, operation: VolumeOperation, others: Iterable[VolumeOperation], now: float
-) -> None:
-    """Raise `Refused` if the volume has changed since the plan's listing, or if its new node has started to leave."""
-    node = stored.nodes.get_by_name(operation.node)
-    placed_ids = list_placed_ids(cluster, Fleet(stored.nodes.all(), stored.claims.all()))
-    is_leaving = node is not None and node.id not in placed_ids
-    # A new recovery only records a copy, but its confirmation deletes that copy.
-    changes = (
-        item for item in survey.list_changes(others) if item.action is not VolumeAction.RECOVERY or item.is_running
-    )
-    # The end of a discard changes nothing that a plan depends on.
-    times = (item.updated_at for item in changes if not (item.has_previous and item.phase is VolumePhase.SUCCEEDED))
-    if is_leaving or any(operation.created_at < time <= now for time in times):
-        raise Refused(
-            f"Volume {operation.claim} or node {operation.node} has changed during the request.",
-            "Run the command again.",
-            reason=Reason.OPERATION_IN_PROGRESS,
-        )
-
-
-def _build_event(operation: VolumeOperation) -> Event | None:
-    """Return the event for an operation's new phase. Backups log only their first failure and their recovery."""
-    if operation.action is VolumeAction.BACKUP:
-        has_same_outcome = bool(operation.error) == bool(operation.failures)
-        if operation.is_running or has_same_outcome:
-            return None
-    if operation.is_finished:
-        kind = f"volume-{operation.action}-{operation.phase}"
-        state = str(operation.phase)
-    else:
-        kind = f"volume-{operation.action}-phase"
-        state = f"is in phase {operation.phase}"
-    subject = operation.subject[0].upper() + operation.subject[1:]
-    message = f"{subject} {state}. {operation.error}".rstrip()
-    return Event(kind, message, operation.cluster, operation.node, principal=operation.principal)

@@ -39,7 +39,7 @@ from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
 from fairlead_controller.volumes.catalog import derive_password
 from fairlead_controller.volumes.confirmation import find_confirmed_with_partner, list_confirmed_together
 from fairlead_controller.volumes.coverage import describe_unsupported, find_schedule_gap
-from fairlead_controller.volumes.manager import TOPIC
+from fairlead_controller.volumes.driver import TOPIC
 from fairlead_controller.volumes.missing import describe_unused_backups, plan_missing
 from fairlead_controller.volumes.requests import Group, VolumePlanner
 from fairlead_controller.volumes.risks import list_warnings
