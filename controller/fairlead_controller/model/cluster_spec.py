@@ -9,27 +9,31 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Annotated, Any, Literal
 
 from pydantic import (
-    AfterValidator,
-    BaseModel,
     BeforeValidator,
-    ConfigDict,
     Discriminator,
     Field,
     Tag,
     TypeAdapter,
     model_validator,
 )
-from pydantic.alias_generators import to_camel
-from pydantic_core import PydanticCustomError, PydanticKnownError
+from pydantic_core import PydanticCustomError
 
 from fairlead_controller.model.acme import Acme
 from fairlead_controller.model.backups.window import WINDOW_PATTERN, DailyWindow
 from fairlead_controller.model.chart_entry import ChartEntry, ReleaseEntry
 from fairlead_controller.model.reboot_window import Weekday, WeeklyWindow
+from fairlead_controller.model.spec_fields import (
+    DOMAIN_PATTERN,
+    NAME_PATTERN,
+    NOT_BOOLEAN,
+    AddressField,
+    CidrField,
+    Name,
+    SpecSection,
+    coerce_to_str,
+)
+from fairlead_controller.model.tenant_spec import Tenant, TenantOperator
 from fairlead_wire.protocol.overlays import VXLAN, WIREGUARD, Overlay
-
-NAME_PATTERN = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
-DOMAIN_PATTERN = r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$"
 
 
 def _coerce_to_int(value: object) -> object:
@@ -37,41 +41,19 @@ def _coerce_to_int(value: object) -> object:
     return int(value) if isinstance(value, str) and value.isdecimal() else value
 
 
-def _reject_boolean(value: object) -> object:
-    """Reject YAML's `yes`, `on` and `true`, which pydantic reads as 1."""
-    if isinstance(value, bool):
-        raise PydanticKnownError("int_type")
-    return value
-
-
-def _coerce_to_str(value: object) -> object:
-    """Convert an unquoted number to a string."""
-    return str(value) if isinstance(value, int | float) and not isinstance(value, bool) else value
-
-
-_NOT_BOOLEAN = BeforeValidator(_reject_boolean)
 DirectoryPath = Annotated[str, Field(pattern=r"^(/[\w-][\w.-]*)+/?$")]
-Bytes = Annotated[str, Field(pattern=r"^(0|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$"), BeforeValidator(_coerce_to_str)]
-Count = Annotated[int, Field(ge=0, le=1_000_000), _NOT_BOOLEAN]
-Duration = Annotated[str, Field(pattern=r"^(0|[0-9]{1,5}[smh])$"), BeforeValidator(_coerce_to_str)]
+Duration = Annotated[str, Field(pattern=r"^(0|[0-9]{1,5}[smh])$"), BeforeValidator(coerce_to_str)]
 RuntimeName = Literal["docker", "containerd"]
-Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 Url = Annotated[str, Field(pattern=r"^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~/?=&%+:,@-]*)?$")]
 
 
-class _Part(BaseModel):
-    """Base class of all spec sections: immutable, with camelCase keys and no unknown keys."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid", alias_generator=to_camel, populate_by_name=True)
-
-
-class Metadata(_Part):
+class Metadata(SpecSection):
     """The `metadata` section of a cluster spec, which has the cluster name."""
 
     name: Annotated[str, Field(pattern=NAME_PATTERN)]
 
 
-class ControlPlane(_Part):
+class ControlPlane(SpecSection):
     """The spec section that selects the control plane nodes.
 
     `nodes` lists them by name. Otherwise `count` nodes with the `match` labels are chosen, spread across the values of
@@ -81,7 +63,7 @@ class ControlPlane(_Part):
     API server.
     """
 
-    count: Annotated[Literal[1, 3, 5] | None, BeforeValidator(_coerce_to_int), _NOT_BOOLEAN] = None
+    count: Annotated[Literal[1, 3, 5] | None, BeforeValidator(_coerce_to_int), NOT_BOOLEAN] = None
     nodes: tuple[str, ...] = ()
     match: dict[str, str] = Field(default_factory=dict)
     spread: str = ""
@@ -91,10 +73,10 @@ class ControlPlane(_Part):
 
 
 DEFAULT_MAX_UNAVAILABLE = "10%"
-MaxUnavailable = Annotated[str, Field(pattern=r"^(\d{1,4}|\d{1,2}%|100%)$"), BeforeValidator(_coerce_to_str)]
+MaxUnavailable = Annotated[str, Field(pattern=r"^(\d{1,4}|\d{1,2}%|100%)$"), BeforeValidator(coerce_to_str)]
 
 
-class Workers(_Part):
+class Workers(SpecSection):
     """The spec section that selects the worker nodes.
 
     `max_unavailable` is the number or percentage of workers that may be out of service at once during a rollout. At
@@ -107,14 +89,6 @@ class Workers(_Part):
 
 Cidr = IPv4Network | IPv6Network
 Address = IPv4Address | IPv6Address
-
-
-def _require_plain_ipv6(value: IPv6Address | IPv6Network) -> object:
-    """Reject a zone, which Kubernetes cannot parse, and an IPv4-mapped address, which Go programs treat as IPv4."""
-    address = value.network_address if isinstance(value, IPv6Network) else value
-    if address.scope_id or address.ipv4_mapped:
-        raise PydanticCustomError("ip_notation", "Use IPv6 without a zone (%), and IPv4 without the ::ffff: prefix")
-    return value
 
 
 def _accept_dual_stack(ipv4_type: Any, list_type: Any) -> BeforeValidator:
@@ -133,24 +107,20 @@ def _accept_dual_stack(ipv4_type: Any, list_type: Any) -> BeforeValidator:
     return BeforeValidator(sort_by_family, json_schema_input_type=ipv4_type | list_type)
 
 
-_PLAIN = AfterValidator(_require_plain_ipv6)
-_BY_FAMILY = Discriminator(lambda value: "(6)" if ":" in str(value) else "(4)")
 _BY_FORM = Discriminator(lambda value: "(list)" if isinstance(value, tuple) else "(string)")
-_Cidr = Annotated[Annotated[IPv4Network, Tag("(4)")] | Annotated[IPv6Network, _PLAIN, Tag("(6)")], _BY_FAMILY]
-_Address = Annotated[Annotated[IPv4Address, Tag("(4)")] | Annotated[IPv6Address, _PLAIN, Tag("(6)")], _BY_FAMILY]
 _Cidrs = Annotated[
     Annotated[IPv4Network, Tag("(string)")] | Annotated[tuple[IPv4Network, IPv6Network], Tag("(list)")],
     _BY_FORM,
-    _accept_dual_stack(IPv4Network, list[_Cidr]),
+    _accept_dual_stack(IPv4Network, list[CidrField]),
 ]
 _Addresses = Annotated[
     Annotated[IPv4Address, Tag("(string)")] | Annotated[tuple[IPv4Address, IPv6Address], Tag("(list)")],
     _BY_FORM,
-    _accept_dual_stack(IPv4Address, list[_Address]),
+    _accept_dual_stack(IPv4Address, list[AddressField]),
 ]
 
 
-class Addon(_Part):
+class Addon(SpecSection):
     """The settings of one add-on. A plain `true` or `false` is shorthand for `enabled`."""
 
     enabled: bool = True
@@ -162,7 +132,7 @@ class Addon(_Part):
 
 
 MAX_LISTED_NETWORKS = 200
-_Networks = Annotated[tuple[_Cidr, ...], Field(max_length=MAX_LISTED_NETWORKS)]
+_Networks = Annotated[tuple[CidrField, ...], Field(max_length=MAX_LISTED_NETWORKS)]
 
 
 class Firewall(Addon):
@@ -176,14 +146,14 @@ class Firewall(Addon):
     node_ports: _Networks | None = None
 
 
-class Network(_Part):
+class Network(SpecSection):
     """The spec section for the pod CIDRs, service CIDRs, cluster domain, network plugin and firewall.
 
     A dual-stack cluster has a pair of CIDRs in both fields. IPv4 is always the primary family.
     """
 
     pods: _Cidrs = IPv4Network("10.244.0.0/16")
-    node_prefix: Annotated[int, Field(ge=16, le=28), _NOT_BOOLEAN] = 24
+    node_prefix: Annotated[int, Field(ge=16, le=28), NOT_BOOLEAN] = 24
     services: _Cidrs = IPv4Network("10.96.0.0/12")
     domain: Annotated[str, Field(pattern=DOMAIN_PATTERN)] = "cluster.local"
     plugin: Literal["flannel", "none"] = "flannel"
@@ -228,7 +198,7 @@ class Network(_Part):
         return self.plugin == "none"
 
 
-class Dns(_Part):
+class Dns(SpecSection):
     """The spec section for cluster DNS.
 
     `zones` maps a zone name to the path of its zone file, as written in the spec. `forward` lists upstream servers or
@@ -239,20 +209,20 @@ class Dns(_Part):
     forward: tuple[str, ...] = ("/etc/resolv.conf",)
 
 
-class Proxy(_Part):
+class Proxy(SpecSection):
     """The spec section for the HTTP proxy through which the API server calls webhooks and OIDC providers."""
 
     url: str
     no_proxy: tuple[str, ...] = ()
 
 
-class Monitoring(_Part):
+class Monitoring(SpecSection):
     """The spec section that lets a Prometheus in the cluster scrape the components."""
 
     expose_components: bool = False
 
 
-class ComponentOptions(_Part):
+class ComponentOptions(SpecSection):
     """User overrides for one component's flags and configuration file.
 
     `args` replace or add flags. `config` is merged into the configuration file. `files` maps the name of a file in the
@@ -264,7 +234,7 @@ class ComponentOptions(_Part):
     files: dict[str, str] = Field(default_factory=dict, exclude_if=lambda value: not value)
 
 
-class Taint(_Part):
+class Taint(SpecSection):
     """A taint, with the same fields as in a Kubernetes Node."""
 
     key: str
@@ -276,7 +246,7 @@ class Taint(_Part):
         return f"{self.key}={self.value}:{self.effect}" if self.value else f"{self.key}:{self.effect}"
 
 
-class Pool(_Part):
+class Pool(SpecSection):
     """A node pool: the workers that have the fleet labels in `match`, and their settings.
 
     `labels` and `taints` are set on the Kubernetes Nodes. `components` is merged over the cluster's.
@@ -320,7 +290,7 @@ class LoadBalancer(Addon):
     addresses: tuple[str, ...] = ()
 
 
-class IngressTimeouts(_Part):
+class IngressTimeouts(SpecSection):
     """The read, write and idle timeouts of the ingress controller."""
 
     read: Duration = "30m"
@@ -340,13 +310,13 @@ class Ingress(Addon):
     address: _Addresses | None = None
     host_ports: bool = Field(default=False, exclude_if=lambda value: not value)
     timeouts: IngressTimeouts = Field(default_factory=IngressTimeouts)
-    allow_lists: dict[Name, Annotated[tuple[_Cidr, ...], Field(min_length=1)]] = Field(default_factory=dict)
+    allow_lists: dict[Name, Annotated[tuple[CidrField, ...], Field(min_length=1)]] = Field(default_factory=dict)
     forward_auth: dict[Name, Url] = Field(default_factory=dict)
     allow_external_names: bool = False
     acme: Acme | None = Field(default=None, exclude_if=lambda value: value is None)
     # These are omitted if unset, so that stored specs do not change.
-    trusted_proxies: tuple[_Cidr, ...] = Field(default=(), max_length=200, exclude_if=lambda value: not value)
-    proxy_protocol: tuple[_Cidr, ...] = Field(default=(), max_length=200, exclude_if=lambda value: not value)
+    trusted_proxies: tuple[CidrField, ...] = Field(default=(), max_length=200, exclude_if=lambda value: not value)
+    proxy_protocol: tuple[CidrField, ...] = Field(default=(), max_length=200, exclude_if=lambda value: not value)
     redirects: dict[_Hostname, _Hostname] = Field(
         default_factory=dict, max_length=200, exclude_if=lambda value: not value
     )
@@ -361,7 +331,7 @@ class Ingress(Addon):
         return self.address if isinstance(self.address, tuple) else (self.address,)
 
 
-class Addons(_Part):
+class Addons(SpecSection):
     """The `addons` section of a spec. None selects the default that applied when the cluster was created."""
 
     local_storage: LocalStorage | None = None
@@ -377,9 +347,9 @@ class Addons(_Part):
 _SECONDS_BY_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
-_Interval = Annotated[str, Field(pattern=r"^[0-9]{1,5}[smhd]$"), BeforeValidator(_coerce_to_str)]
-_Retention = Annotated[int, Field(ge=1, le=1000), _NOT_BOOLEAN]
-_PeriodCount = Annotated[int, Field(ge=0, le=1000), _NOT_BOOLEAN]
+_Interval = Annotated[str, Field(pattern=r"^[0-9]{1,5}[smhd]$"), BeforeValidator(coerce_to_str)]
+_Retention = Annotated[int, Field(ge=1, le=1000), NOT_BOOLEAN]
+_PeriodCount = Annotated[int, Field(ge=0, le=1000), NOT_BOOLEAN]
 _DEFAULT_VERIFY_PERCENT = 4
 _DEFAULT_VOLUME_RETENTION = 14
 
@@ -401,13 +371,13 @@ class VolumeBackupSettings(_Schedule):
 
     interval: _Interval = "24h"
     retention: _Retention = _DEFAULT_VOLUME_RETENTION
-    max_freeze_seconds: Annotated[int, Field(ge=1, le=600), _NOT_BOOLEAN] = 15
+    max_freeze_seconds: Annotated[int, Field(ge=1, le=600), NOT_BOOLEAN] = 15
     # These are omitted if unset, so that stored specs and their pins do not change.
     keep_daily: _PeriodCount | None = Field(default=None, exclude_if=lambda value: value is None)
     keep_weekly: _PeriodCount | None = Field(default=None, exclude_if=lambda value: value is None)
     keep_monthly: _PeriodCount | None = Field(default=None, exclude_if=lambda value: value is None)
     window: str | None = Field(default=None, pattern=WINDOW_PATTERN, exclude_if=lambda value: value is None)
-    weekly_verify_percent: Annotated[int, Field(ge=1, le=100), _NOT_BOOLEAN] = Field(
+    weekly_verify_percent: Annotated[int, Field(ge=1, le=100), NOT_BOOLEAN] = Field(
         default=_DEFAULT_VERIFY_PERCENT, exclude_if=lambda value: value == _DEFAULT_VERIFY_PERCENT
     )
 
@@ -437,11 +407,11 @@ class BackupSettings(_Schedule):
     volumes: VolumeBackupSettings | None = Field(default=None, exclude_if=lambda value: value is None)
 
 
-class UpgradeOptions(_Part):
+class UpgradeOptions(SpecSection):
     """The spec section for minor upgrades of Kubernetes."""
 
     drain: bool = True
-    drain_timeout: Annotated[str, Field(pattern=r"^[1-9][0-9]{0,4}[smh]$"), BeforeValidator(_coerce_to_str)] = "10m"
+    drain_timeout: Annotated[str, Field(pattern=r"^[1-9][0-9]{0,4}[smh]$"), BeforeValidator(coerce_to_str)] = "10m"
     pause_before_finalize: bool = False
 
     @property
@@ -450,7 +420,7 @@ class UpgradeOptions(_Part):
         return int(self.drain_timeout[:-1]) * _SECONDS_BY_UNIT[self.drain_timeout[-1]] if self.drain else 0
 
 
-class RebootWindow(_Part):
+class RebootWindow(SpecSection):
     """The spec section for the weekly window in which the servers that require a reboot are rebooted."""
 
     day: Weekday
@@ -473,15 +443,15 @@ class AuditSettings(Addon):
     `max_age` is in days and `max_size` in MiB, as in the API server's flags.
     """
 
-    max_age: Annotated[int, Field(ge=1, le=3650), _NOT_BOOLEAN] = 30
-    max_backups: Annotated[int, Field(ge=1, le=1000), _NOT_BOOLEAN] = 10
-    max_size: Annotated[int, Field(ge=1, le=10_000), _NOT_BOOLEAN] = 100
+    max_age: Annotated[int, Field(ge=1, le=3650), NOT_BOOLEAN] = 30
+    max_backups: Annotated[int, Field(ge=1, le=1000), NOT_BOOLEAN] = 10
+    max_size: Annotated[int, Field(ge=1, le=10_000), NOT_BOOLEAN] = 100
 
 
 PodSecurityLevel = Literal["privileged", "baseline", "restricted"]
 
 
-class PodSecurity(_Part):
+class PodSecurity(SpecSection):
     """The Pod Security Standards of namespaces that have no Pod Security labels. None selects the profile's level."""
 
     enforce: PodSecurityLevel | None = None
@@ -489,10 +459,10 @@ class PodSecurity(_Part):
     exempt_namespaces: tuple[Name, ...] = ()
 
 
-_Word = Annotated[str, Field(pattern=r"^[!-~]{1,255}$"), BeforeValidator(_coerce_to_str)]
+_Word = Annotated[str, Field(pattern=r"^[!-~]{1,255}$"), BeforeValidator(coerce_to_str)]
 
 
-class Oidc(_Part):
+class Oidc(SpecSection):
     """The OpenID Connect provider whose ID tokens the API server accepts. `certificate_authority` is PEM text."""
 
     issuer_url: Annotated[str, Field(max_length=2000)]
@@ -510,7 +480,7 @@ class Oidc(_Part):
         return tuple(dict.fromkeys((self.client_id, *self.audiences) if self.client_id else self.audiences))
 
 
-class Security(_Part):
+class Security(SpecSection):
     """The `security` section of a spec. None selects the secure default, unless the user's own flags replace it.
 
     Use `model.security.settings.resolve_security` for the settings that apply to a cluster.
@@ -527,69 +497,7 @@ class Security(_Part):
     oidc: Oidc | None = None
 
 
-_Cpu = Annotated[str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(_coerce_to_str)]
-UNLIMITED = "unlimited"
-_Scratch = Annotated[str, Field(pattern=r"^(unlimited|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$")]
-_ObjectSize = Annotated[str, Field(pattern=r"^(unlimited|[1-9][0-9]{1,2}Ki)$")]
-_BitRate = Annotated[str, Field(pattern=r"^[1-9][0-9]{0,3}[MG]$")]
-_PriorityClass = Annotated[str, Field(pattern=DOMAIN_PATTERN, max_length=253)]
-_PriorityClasses = Annotated[
-    Annotated[tuple[_PriorityClass, ...], Field(max_length=50), Tag("(list)")]
-    | Annotated[Literal["unlimited"], Tag("(string)")],
-    Discriminator(lambda value: "(string)" if isinstance(value, str) else "(list)"),
-]
-
-
-class NamespaceQuota(_Part):
-    """The part of a tenant's quota that an additional namespace gets. An unset value is an equal part."""
-
-    cpu: _Cpu | None = None
-    memory: Bytes | None = None
-    storage: Bytes | None = None
-    pods: Count | None = None
-    scratch: Bytes | None = None
-
-
-class TenantOperator(_Part):
-    """The custom resources of an operator that all tenants can use, each as PLURAL.GROUP or *.GROUP."""
-
-    resources: tuple[Annotated[str, Field(pattern=r"^(\*|[a-z0-9-]+)(\.[a-z0-9-]+){2,}$", max_length=253)], ...] = ()
-
-
-class Tenant(_Part):
-    """The admins, quota and network permissions of one team.
-
-    Its Ingresses may use `domains` and their subdomains. Its pods may connect to the private networks in `reach`.
-    `runtime` is the Docker runtime that runs its pods. With `tls_secrets`, its Ingresses may name TLS Secrets.
-    """
-
-    admins: tuple[Annotated[str, Field(pattern=r"^(sso:)?[A-Za-z0-9][A-Za-z0-9._@+'-]*$")], ...] = ()
-    cpu: _Cpu = "2"
-    memory: Bytes = "4Gi"
-    storage: Bytes = "10Gi"
-    pods: Count = 20
-    load_balancers: Count = 0
-    domains: tuple[Annotated[str, Field(pattern=DOMAIN_PATTERN)], ...] = ()
-    reach: tuple[_Cidr, ...] = ()
-    runtime: Annotated[str, Field(pattern=f"^$|{NAME_PATTERN}")] = ""
-    # These are omitted if unset, so that stored specs and their pins do not change.
-    tls_secrets: bool = Field(default=False, exclude_if=lambda value: not value)
-    namespaces: dict[Name, NamespaceQuota] = Field(
-        default_factory=dict, max_length=20, exclude_if=lambda value: not value
-    )
-    images: Bytes = Field(default="5Gi", exclude_if=lambda value: value == "5Gi")
-    scratch: _Scratch | None = Field(default=None, exclude_if=lambda value: value is None)
-    max_object_size: _ObjectSize | None = Field(default=None, exclude_if=lambda value: value is None)
-    priority_classes: _PriorityClasses | None = Field(default=None, exclude_if=lambda value: value is None)
-    user_namespaces: bool = Field(default=False, exclude_if=lambda value: not value)
-    bandwidth: _BitRate | None = Field(default=None, exclude_if=lambda value: value is None)
-
-    def list_unset_limits(self) -> list[str]:
-        """Return the omitted fields whose defaults apply only to new tenants."""
-        return [field for field in ("scratch", "max_object_size", "priority_classes") if getattr(self, field) is None]
-
-
-class ManifestEntry(_Part):
+class ManifestEntry(SpecSection):
     """A file or directory of manifests. `namespace` is the default for its objects that specify none."""
 
     path: Annotated[str, Field(min_length=1)]
@@ -611,7 +519,7 @@ _PathOrEntry = Annotated[
 ]
 
 
-class ClusterConfig(_Part):
+class ClusterConfig(SpecSection):
     """The `spec` section of a cluster spec, which has the desired configuration."""
 
     kubernetes: Annotated[str, Field(pattern=r"^v\d+\.\d+\.\d+$")]
@@ -664,7 +572,7 @@ class ClusterConfig(_Part):
         return tuple(ManifestEntry(path=entry) if isinstance(entry, str) else entry for entry in self.manifests)
 
 
-class ClusterSpec(_Part):
+class ClusterSpec(SpecSection):
     """A complete cluster spec document, as read from YAML."""
 
     api_version: Literal["fairlead/v1"]

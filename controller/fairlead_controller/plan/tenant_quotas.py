@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig, Tenant
+from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_wire.errors import Problem
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import yaml
 
-from fairlead_controller.model.cluster_spec import NAME_PATTERN
+from fairlead_controller.model.spec_fields import NAME_PATTERN
 from fairlead_wire.kubernetes.manifest_paths import MAX_SPEC_LENGTH
 from fairlead_wire.kubernetes.spec_yaml import MAX_DEPTH
 from fairlead_wire.util.text_files import normalize_invisible

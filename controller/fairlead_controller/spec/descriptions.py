@@ -1,4 +1,4 @@
-"""The description of each spec key for editors and the spec reference, grouped by its class in `model.cluster_spec`."""
+"""The description of each spec key for editors and the spec reference, grouped by its class in `model`."""
 
 from __future__ import annotations
 

@@ -7,8 +7,9 @@ from typing import Any
 
 from pydantic.alias_generators import to_camel
 
-from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.tenant_spec import UNLIMITED
 from fairlead_controller.spec.parse import parse_fields
 from fairlead_wire.errors import Invalid
 

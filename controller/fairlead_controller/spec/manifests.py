@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
 
-from fairlead_controller.model.cluster_spec import DOMAIN_PATTERN, NAME_PATTERN
+from fairlead_controller.model.spec_fields import DOMAIN_PATTERN, NAME_PATTERN
 from fairlead_controller.plan.k8s_objects import (
     CRD_KIND,
     RESOURCE_ANNOTATION,

@@ -4,7 +4,7 @@ from decimal import Decimal
 
 import pytest
 
-from fairlead_controller.model.cluster_spec import Tenant
+from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_violations
 from fairlead_controller.plan.quantities import parse_quantity
 

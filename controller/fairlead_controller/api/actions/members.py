@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from fairlead_controller.api.access import build_scope_error
-from fairlead_controller.model.cluster_spec import NAME_PATTERN
+from fairlead_controller.model.spec_fields import NAME_PATTERN
 from fairlead_controller.model.user import User
 from fairlead_wire.errors import Exists, Problem, Refused
 from fairlead_wire.security.identity import RANKED_ROLES, TENANT_ROLES, Principal, TenantScope, parse_tenant_scope

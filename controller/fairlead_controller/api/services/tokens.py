@@ -32,10 +32,10 @@ from fairlead_controller.api.resource_names import (
 )
 from fairlead_controller.api.views.endpoints import format_enrollment_addresses
 from fairlead_controller.api.views.messages import build_token_message
-from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.fleet import CaRecord, FleetRecord, TokenRecord
 from fairlead_controller.model.label_rule import parse_label_rule
 from fairlead_controller.model.labels import AUTOSCALED_LABEL, is_valid_label
+from fairlead_controller.model.spec_fields import NAME_PATTERN
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Problem, Refused
 from fairlead_wire.security.identity import hash_public_key

@@ -11,11 +11,11 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from fairlead_controller.model.addons import RUNTIME_CLASSES
-from fairlead_controller.model.cluster_spec import NAME_PATTERN
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pools import build_node_labels
+from fairlead_controller.model.spec_fields import NAME_PATTERN
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.certificates import READERS

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from decimal import Decimal
 
-from fairlead_controller.model.cluster_spec import UNLIMITED, Tenant
+from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH
 from fairlead_controller.plan.desired.addons.tenant_rules import ALLOWED_VOLUME_TYPES
 from fairlead_controller.plan.desired.addons.tenants import DEFAULT_LIMITS, DEFAULT_REQUESTS

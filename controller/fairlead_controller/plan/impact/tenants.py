@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
 
-from fairlead_controller.model.cluster_spec import UNLIMITED, Tenant
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons.tenant_access import (
     ISOLATION_POLICY,
     READER_ROLE,

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.cluster_spec import ClusterConfig, Tenant
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.addons import admission, metrics
 from fairlead_controller.plan.desired.addons.ingress import GATEWAY_GROUP

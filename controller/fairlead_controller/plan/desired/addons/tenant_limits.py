@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig, Tenant
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.pools import list_runtimes
+from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons import admission
 from fairlead_controller.plan.desired.addons.tenant_rules import IS_NOT_CLUSTER_ADMIN, TENANT_LABEL
 from fairlead_controller.plan.k8s_objects import Document
