@@ -9,6 +9,7 @@ from pathlib import Path
 from fairlead.agent.v1 import volumes_pb2
 from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.protocol.disk_margin import OUT_OF_INODES, compute_margin_bytes
+from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 
 INODE_EVICTION_PERCENT = 5
 """The kubelet's default for `nodefs.inodesFree` and `imagefs.inodesFree`."""
@@ -22,6 +23,8 @@ def compute_usable_bytes(paths: HostPaths, command: volumes_pb2.VolumeCommand, d
     blocks, and raises `OSError`.
     """
     directory = find_existing_parent(directory)
+    if VOLUME_DIRECTORY.fullmatch(directory.name) and not directory.is_mount():
+        directory = directory.parent  # a directory with a project quota reports that quota as its disk's size
     disk = os.statvfs(directory)
     total_bytes = disk.f_blocks * disk.f_frsize
     thresholds = [

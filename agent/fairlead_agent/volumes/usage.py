@@ -6,6 +6,7 @@ thread writes the results, and it replaces the whole mapping, so readers need no
 
 A pass skips the directories that are not due. The more files a directory has, the longer its size is reused.
 A pass ends after one huge directory, so that the small ones and the deleted ones wait for one long walk at most.
+Each pass first applies the size limits of the latest instruction.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import shutil
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
@@ -27,6 +28,8 @@ from pathlib import Path
 from fairlead.agent.v1 import volumes_pb2
 from fairlead_agent.effects import HostFailure, Policy
 from fairlead_agent.host.paths import HostPaths, normalize_path
+from fairlead_agent.host.project_quotas import ProjectQuotas
+from fairlead_agent.volumes.size_limits import SizeLimits
 from fairlead_agent.volumes.tree_size import BATCH_ENTRIES, TreeSize, TreeSizer
 from fairlead_wire.protocol.usage import SHARED, VOLUME_PURPOSES
 from fairlead_wire.protocol.volumes import (
@@ -75,12 +78,16 @@ class VolumeMeter:
         policy: Policy,
         monotonic: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
+        quotas: ProjectQuotas | None = None,
     ) -> None:
         self._paths = paths
         self._policy = policy
         self._monotonic = monotonic
         self._sizer = TreeSizer(partial(sleep, BATCH_ENTRIES / PEAK_ENTRIES_PER_SECOND))
         self._measurements: Mapping[tuple[str, str], Measurement] = {}
+        self._size_limits = SizeLimits(paths, quotas or ProjectQuotas())
+        self._limited: Set[tuple[str, str]] = frozenset()
+        self._enforced_measurements: Mapping[tuple[str, str], Measurement] = {}
         self._pass: Future[None] | None = None
         self._has_completed_pass = False
         self.disk_paths: Mapping[str, str] = {}
@@ -102,7 +109,8 @@ class VolumeMeter:
         if self._pass is None or self._pass.done():
             self._pass = Future()
             self._pass.set_running_or_notify_cancel()  # only the thread ends a pass
-            threading.Thread(target=self._run_pass, args=(roots, self._pass), name="volume-usage", daemon=True).start()
+            arguments = (roots, dict(request.size_limits), self._pass)
+            threading.Thread(target=self._run_pass, args=arguments, name="volume-usage", daemon=True).start()
             await asyncio.wait([asyncio.wrap_future(self._pass)], timeout=seconds)
         return self._build_report()
 
@@ -119,15 +127,17 @@ class VolumeMeter:
                     files=item.size.entries,
                     is_partial=item.size.is_partial,
                     age_seconds=now - item.measured_at,
+                    is_limited=(root, name) in self._limited,
                 )
                 for (root, name), item in measurements.items()
             ],
             is_incomplete=is_incomplete,
         )
 
-    def _run_pass(self, roots: list[str], finished: Future[None]) -> None:
+    def _run_pass(self, roots: list[str], limits: Mapping[str, int], finished: Future[None]) -> None:
         """Forget the deleted directories, and measure the due ones. Small ones go first, so that they do not wait."""
         try:
+            self._enforce_limits(roots, limits)
             found = ((root, name) for root in roots for name in self._list_names(root))
             keys = list(islice(found, MAX_MEASURED_DIRECTORIES))
             known = {key: self._measurements[key] for key in keys if key in self._measurements}
@@ -144,6 +154,17 @@ class VolumeMeter:
             _log.exception("unexpected error while measuring the volumes")
         finally:
             finished.set_result(None)
+
+    def _enforce_limits(self, roots: list[str], limits: Mapping[str, int]) -> None:
+        """Apply the limits. Each measurement is passed on once, so that it causes at most one more walk."""
+        previous = self._enforced_measurements
+        self._enforced_measurements = self._measurements
+        recent = {key: item for key, item in self._measurements.items() if item is not previous.get(key)}
+        limited = set()
+        for root in roots:
+            sizes = {name: item.size.used_bytes for (parent, name), item in recent.items() if parent == root}
+            limited |= {(root, name) for name in self._size_limits.enforce(root, limits, sizes)}
+        self._limited = limited
 
     def _list_names(self, root: str) -> list[str]:
         try:

@@ -24,6 +24,8 @@ from fairlead_controller.model.spec_fields import (
 
 _Cpu = Annotated[str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(coerce_to_str)]
 UNLIMITED = "unlimited"
+NEW_TENANT_LIMITS = ("scratch", "max_object_size", "priority_classes", "volume_sizes")
+"""The fields whose defaults apply only to new tenants."""
 _Scratch = Annotated[str, Field(pattern=r"^(unlimited|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$")]
 _ObjectSize = Annotated[str, Field(pattern=r"^(unlimited|[1-9][0-9]{1,2}Ki)$")]
 _BitRate = Annotated[str, Field(pattern=r"^[1-9][0-9]{0,3}[MG]$")]
@@ -76,9 +78,10 @@ class Tenant(SpecSection):
     scratch: _Scratch | None = Field(default=None, exclude_if=lambda value: value is None)
     max_object_size: _ObjectSize | None = Field(default=None, exclude_if=lambda value: value is None)
     priority_classes: _PriorityClasses | None = Field(default=None, exclude_if=lambda value: value is None)
+    volume_sizes: Literal["enforced", "unlimited"] | None = Field(default=None, exclude_if=lambda value: value is None)
     user_namespaces: bool = Field(default=False, exclude_if=lambda value: not value)
     bandwidth: _BitRate | None = Field(default=None, exclude_if=lambda value: value is None)
 
     def list_unset_limits(self) -> list[str]:
         """Return the omitted fields whose defaults apply only to new tenants."""
-        return [field for field in ("scratch", "max_object_size", "priority_classes") if getattr(self, field) is None]
+        return [field for field in NEW_TENANT_LIMITS if getattr(self, field) is None]

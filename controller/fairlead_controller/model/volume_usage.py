@@ -23,6 +23,8 @@ class VolumeDirectory:
     is_partial: bool = False
     measured_at: float = 0.0
     first_seen_at: float = 0.0
+    is_limited: bool = False
+    """Whether a project quota enforces the volume's size."""
 
     @property
     def path(self) -> str:

@@ -458,6 +458,12 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "priorityClasses": "PriorityClasses that the tenant's pods can use, in addition to a `globalDefault` class, "
         "or `unlimited`.",
+        "volumeSizes": (
+            "`enforced` limits each local volume to the size of its PersistentVolumeClaim, on ext4 or XFS with project "
+            "quotas and Linux 5.14. `unlimited` only reports larger volumes. If omitted, it is `enforced`, but a "
+            "tenant that has no limit stays unlimited. Without `userNamespaces`, a pod can move its files to another "
+            "project and exceed the limit."
+        ),
         "userNamespaces": (
             "Whether new pods run in user namespaces (`hostUsers: false`). Requires containerd and Linux 6.3 on all "
             "nodes. Such pods cannot mount NFS volumes."

@@ -243,6 +243,7 @@ _ADVICE_BY_PATH: Mapping[str, str] = {
     "spec.tenants.*.scratch": "Use a quantity with a unit, such as 40Gi, or use unlimited.",
     "spec.tenants.*.maxObjectSize": "Use a size from 10Ki to 999Ki, or use unlimited.",
     "spec.tenants.*.priorityClasses*": "Use a list of at most 50 PriorityClass names, such as [batch], or unlimited.",
+    "spec.tenants.*.volumeSizes": "Use enforced or unlimited.",
     "spec.tenants.*.userNamespaces": "Use true or false.",
     "spec.tenants.*.bandwidth": "Use bits per second with the unit M or G, such as 100M.",
     "spec.tenants.*.pods": "Use a number of pods, such as 20.",

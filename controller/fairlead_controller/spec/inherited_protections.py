@@ -9,7 +9,7 @@ from pydantic.alias_generators import to_camel
 
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.tenant_spec import UNLIMITED
+from fairlead_controller.model.tenant_spec import NEW_TENANT_LIMITS, UNLIMITED
 from fairlead_controller.spec.parse import parse_fields
 from fairlead_wire.errors import Invalid
 
@@ -37,10 +37,7 @@ def find_inherited_protections(spec_yaml: str, config: ClusterConfig) -> dict[tu
 
 def has_unlimited_tenants(config: ClusterConfig) -> bool:
     """Return whether a tenant has an unlimited setting, which it may have inherited."""
-    return any(
-        UNLIMITED in (tenant.scratch, tenant.max_object_size, tenant.priority_classes)
-        for tenant in config.tenants.values()
-    )
+    return any(getattr(tenant, field) == UNLIMITED for tenant in config.tenants.values() for field in NEW_TENANT_LIMITS)
 
 
 def list_inherited_settings(cluster: Cluster, spec_yaml: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 The agents measure at their own pace and return their latest results, so a request is cheap. The volume manager runs
 one round per cluster at a time. A node that fails to respond keeps its last report until it leaves the cluster.
+Each request also has the size limits of the node's volumes.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.volume_usage import VolumeDirectory
 from fairlead_controller.plan.operations.restore.progress import is_running as is_restoring
+from fairlead_controller.plan.status.volume_usage import list_size_limits, may_limit_sizes
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.disks import MAX_CONCURRENT_NODES
 from fairlead_wire.errors import FairleadError
@@ -81,14 +83,17 @@ class VolumeUsageMonitor:
         member_ids = {node.id for node in access.members.values()}
         reports = {key: item for key, item in self._reports.get(cluster.name, {}).items() if key in member_ids}
         self._reports[cluster.name] = reports
-        nodes_with_volumes = {volume.node for volume in listing.volumes}
+        limits = list_size_limits(cluster, listing.volumes)
+        awaits_volumes = may_limit_sizes(cluster)  # a new volume is unlimited until its node has reported it
         slots = asyncio.Semaphore(MAX_CONCURRENT_NODES)
 
         async def update(node: Node, shared_root: str) -> None:
-            request = volumes_pb2.MeasureVolumes(roots=roots, shared_root=shared_root)
+            request = volumes_pb2.MeasureVolumes(
+                roots=roots, shared_root=shared_root, size_limits=limits.get(node.name)
+            )
             previous = reports.get(node.id)
             if not previous or not previous.is_current(
-                request, node.name in nodes_with_volumes, self._deps.clock.now()
+                request, awaits_volumes or node.name in limits, self._deps.clock.now()
             ):
                 async with slots:
                     reports[node.id] = await self._query(node, request, previous.directories if previous else ())
@@ -152,6 +157,7 @@ def _parse_directories(
                 item.is_partial,
                 measured_at=now - age,
                 first_seen_at=now,
+                is_limited=item.is_limited,
             )
 
 

@@ -14,6 +14,7 @@ from fairlead_agent.policy import NodePolicy
 from fairlead_agent.volumes.usage import VolumeMeter
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan.status import volume_usage
 from fairlead_controller.volumes import usage
 from fairlead_controller.volumes.cluster_access import ClusterAccess
@@ -120,6 +121,16 @@ def test_commands_name_the_volumes_that_fill_a_disk(world, fairlead):
     assert f'fairlead_volume_used_bytes{{claim="{CLAIM}"' in metrics
     assert 'node="lab-1",state="released"} 3.1' in metrics
     assert "shop/old" not in metrics
+
+
+def test_agent_receives_the_size_of_a_tenants_volume(world):
+    spec = world.cluster.spec
+    world.measure()
+    world.measure(
+        spec=spec.model_copy(update={"spec": spec.spec.model_copy(update={"tenants": {"default": Tenant()}})})
+    )
+    name = BOUND.removeprefix("volumes/")
+    assert [dict(request.size_limits) for request in world.requests] == [{name: 0}, {name: MIB}]
 
 
 def test_sizes_outlast_a_failure_and_a_restart_but_not_a_deletion(world, fairlead, monkeypatch, tmp_path):

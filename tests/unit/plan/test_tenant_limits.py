@@ -7,12 +7,14 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.api.actions.export_cluster import _render_spec_files
+from fairlead_controller.model.backups.volumes import Volume
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import ImpactKind
 from fairlead_controller.plan.impact import tenant_capacity
 from fairlead_controller.plan.impact.network import list_tenant_site_notes
 from fairlead_controller.plan.impact.protections import keep_unlimited_tenants
 from fairlead_controller.plan.impact.tenants import plan_checks
+from fairlead_controller.plan.status.volume_usage import list_size_limits
 from fairlead_controller.spec.inherited_protections import list_inherited_settings
 from fairlead_controller.spec.parse import parse_spec
 from fairlead_testing.planner.ingresses import build_ingress
@@ -73,11 +75,34 @@ def test_only_new_tenants_get_the_default_limits():
     assert list_scratch_quotas(RELEASED) == {"shop": None}
     upgraded, notes = apply(RELEASED, shop={}, blog={})
     assert list_scratch_quotas(upgraded) == {"shop": None, "blog": "40Gi"}
-    assert [("shop" in note, "blog" in note) for note in notes] == [(True, False)] * 3
+    assert [("shop" in note, "blog" in note) for note in notes] == [(True, False)] * 4
     assert apply(upgraded, shop={}, blog={})[0].spec == upgraded.spec
-    limited, notes = apply(upgraded, shop={"scratch": "5Gi", "maxObjectSize": "unlimited", "priorityClasses": []})
+    settings = {"scratch": "5Gi", "maxObjectSize": "unlimited", "priorityClasses": [], "volumeSizes": "enforced"}
+    limited, notes = apply(upgraded, shop=settings)
     assert (list_scratch_quotas(limited), notes) == ({"shop": "5Gi"}, [])
     assert list_scratch_quotas(apply(limited, shop={})[0]) == {"shop": "40Gi"}
+
+
+def test_only_the_local_volumes_of_new_tenants_get_a_size_limit():
+    namespaces = ("shop", "blog", "blog-staging", "default")
+    volumes = [Volume(f"{name}/data", name, "lab-1", f"/volumes/{name}", "1Ki") for name in namespaces]
+    volumes.append(Volume("blog/shared", "shared", "", "/mnt/shared/blog", "1Ki"))
+    assert list_size_limits(RELEASED, volumes) == {"lab-1": dict.fromkeys(namespaces, 0)}
+    upgraded, _ = apply(RELEASED, shop={}, blog=STAGING)
+    assert list_size_limits(upgraded, volumes) == {
+        "lab-1": {"shop": 0, "blog": 1024, "blog-staging": 1024, "default": 0}
+    }
+
+
+def test_plan_warns_once_when_existing_volumes_get_a_size_limit():
+    spec = {"volumeName": "pvc-1", "storageClassName": "local-path", "resources": {"requests": {"storage": "1Gi"}}}
+    claims = [{"metadata": {"namespace": "shop", "name": "data"}, "spec": spec}]
+    unlimited, _ = apply(RELEASED, shop={})
+    limited, _ = apply(unlimited, shop={"volumeSizes": "enforced"})
+    assert not find_impacts(RELEASED, unlimited, persistentvolumeclaims=claims)
+    [impact] = find_impacts(unlimited, limited, persistentvolumeclaims=claims)
+    assert (impact.kind, impact.subject) == (ImpactKind.QUOTA_EXCEEDED, "namespace/shop")
+    assert not find_impacts(limited, apply(limited, shop={})[0], persistentvolumeclaims=claims)
 
 
 def test_export_has_the_inherited_settings():

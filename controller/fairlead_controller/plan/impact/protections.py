@@ -26,6 +26,7 @@ _NEW_TENANT_LIMITS = {
     "scratch": ("ephemeral storage", "a size such as 40Gi"),
     "max_object_size": ("the size of Secrets and ConfigMaps", "a size such as 256Ki"),
     "priority_classes": ("pod priorities", "a list such as [batch]"),
+    "volume_sizes": ("the data in each local volume", "`enforced`"),
 }
 
 

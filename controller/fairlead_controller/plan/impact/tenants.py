@@ -19,7 +19,12 @@ from fairlead_controller.plan.desired.addons.tenant_access import (
     READERS_BINDING,
     is_confined,
 )
-from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH, get_scratch_quota
+from fairlead_controller.plan.desired.addons.tenant_limits import (
+    DEFAULT_SCRATCH_LIMIT,
+    SCRATCH,
+    enforces_volume_sizes,
+    get_scratch_quota,
+)
 from fairlead_controller.plan.desired.addons.tenant_rules import (
     ADMINS_BINDING,
     find_tenants_without_tls_secrets,
@@ -65,6 +70,10 @@ class _Namespace:
     def scratch_quota(self) -> str:
         return get_scratch_quota(self.settings, self.edition)
 
+    @property
+    def limits_volumes(self) -> bool:
+        return enforces_volume_sizes(self.settings, self.edition)
+
 
 Finder = Callable[[_Namespace, Objects], Iterable[Impact]]
 
@@ -106,6 +115,10 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
     if limited := {name: item for name, item in after.items() if item.scratch_quota and name not in had_scratch_quota}:
         topic = "which pods get a limit for ephemeral storage"
         yield _build_tenant_check(limited, topic, ("pods",), _find_newly_limited_pods)
+    had_volume_limits = {name for name, namespace in before.items() if namespace.limits_volumes}
+    if limited := {name: item for name, item in after.items() if item.limits_volumes and name not in had_volume_limits}:
+        topic = "which local volumes get a size limit"
+        yield _build_tenant_check(limited, topic, ("persistentvolumeclaims",), _find_newly_limited_volumes)
     if granted := _list_domains(new).items() - _list_domains(old).items():
         yield ImpactCheck(
             "whether other namespaces already serve the tenants' new domains",
@@ -360,6 +373,19 @@ def _find_exposed_objects(namespace: _Namespace, objects: Objects) -> Iterator[I
         hosts += [host for tls in spec.get("tls") or () for host in tls.get("hosts") or ()]
         if "defaultBackend" in spec or not all(f".{host}".endswith(allowed_suffixes) for host in hosts):
             yield reject("Ingress", ingress, "serves hosts outside the tenant's `domains`")
+
+
+def _find_newly_limited_volumes(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
+    """Yield an impact if existing local volumes get a size limit, which they may already exceed."""
+    bound = (claim for claim in objects["persistentvolumeclaims"] if claim["spec"].get("volumeName"))
+    local = (claim for claim in bound if (claim["spec"].get("storageClassName") or "").startswith("local-path"))
+    if names := sorted(claim["metadata"]["name"] for claim in local):
+        message = (
+            f"In namespace {namespace.name}, writes to these PersistentVolumeClaims will fail above their requested "
+            f"size, on disks with project quotas: {join_names(names)}. Run `fairlead volume ls` to find volumes that "
+            f"are over capacity, or set spec.tenants.{namespace.tenant}.volumeSizes to {UNLIMITED}."
+        )
+        yield Impact(ImpactKind.QUOTA_EXCEEDED, f"namespace/{namespace.name}", message)
 
 
 def _find_tls_secrets(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:

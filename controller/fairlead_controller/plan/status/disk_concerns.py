@@ -82,11 +82,17 @@ def check_disks(facts: NodeFacts) -> Iterator[Concern]:
 def check_volume_sizes(facts: NodeFacts) -> Iterator[Concern]:
     """Warn about local volumes that use more space than their PersistentVolumeClaims (PVCs) request."""
     if volumes := [item for item in facts.volumes if item.is_over_capacity]:
+        effects = (
+            "Writes fail where the size is enforced."
+            if item.directory.is_limited
+            else "Where the size is not enforced, a volume can fill the disk."
+            for item in volumes
+        )
         yield Concern(
             (facts.node.name,),
             DISK,
             f"Volumes on {facts.node.name} use more space than their PVCs request.",
-            f"Over capacity: {_format_volumes(volumes)}. The size is not enforced, so a volume can fill the disk.",
+            f"Over capacity: {_format_volumes(volumes)}. {' '.join(dict.fromkeys(effects))}",
             "Delete unneeded data, or copy the data to larger PVCs. Run `fairlead volume ls` to see all sizes.",
         )
 

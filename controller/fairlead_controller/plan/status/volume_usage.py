@@ -1,4 +1,4 @@
-"""Matches the measured directories of a cluster's nodes with its claims."""
+"""Matches the measured directories of a cluster's nodes with its claims, and derives their size limits."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ from functools import lru_cache
 from heapq import nlargest
 from posixpath import basename
 
-from fairlead_controller.model.backups.volumes import VolumeAction, VolumeInventory
+from fairlead_controller.model.backups.volumes import Volume, VolumeAction, VolumeInventory
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.volume_usage import UsageState, VolumeDirectory, VolumeUsage
+from fairlead_controller.plan.desired.addons.tenant_limits import enforces_volume_sizes
 from fairlead_controller.plan.quantities import QUANTITY_PATTERN, parse_quantity
 from fairlead_wire.protocol.volumes import COPIES_DIRECTORY
 
@@ -32,6 +34,27 @@ def select_largest(usage: Mapping[str, Sequence[VolumeUsage]], state: UsageState
     """Return the largest directories of all nodes that are in a state."""
     matching = (item for items in usage.values() for item in items if item.state is state)
     return nlargest(count, matching, key=lambda item: item.directory.used_bytes)
+
+
+def list_size_limits(cluster: Cluster, volumes: Sequence[Volume]) -> dict[str, dict[str, int]]:
+    """Return the limit in bytes of each local volume, by node name and directory name. 0 is unlimited."""
+    spec = cluster.spec.spec
+    limited = {
+        namespace
+        for namespace, tenant in spec.tenant_namespaces.items()
+        if enforces_volume_sizes(spec.tenants[tenant], cluster.edition)
+    }
+    limits: dict[str, dict[str, int]] = {}
+    for volume in volumes:
+        if volume.node:
+            size = _parse_capacity(volume.capacity) if volume.namespace in limited else 0
+            limits.setdefault(volume.node, {})[basename(volume.path)] = max(size, 0)
+    return limits
+
+
+def may_limit_sizes(cluster: Cluster) -> bool:
+    """Return whether a new volume can need a size limit."""
+    return any(enforces_volume_sizes(tenant, cluster.edition) for tenant in cluster.spec.spec.tenants.values())
 
 
 class _Claims:

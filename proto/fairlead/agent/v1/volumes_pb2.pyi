@@ -524,23 +524,51 @@ class MeasureVolumes(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class SizeLimitsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ROOTS_FIELD_NUMBER: _builtins.int
     SHARED_ROOT_FIELD_NUMBER: _builtins.int
+    SIZE_LIMITS_FIELD_NUMBER: _builtins.int
     shared_root: _builtins.str
     """The mount point of the shared file system, if this node reports its free space. Its volumes are not measured."""
     @_builtins.property
     def roots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The host directories that contain local volumes. At most 4."""
 
+    @_builtins.property
+    def size_limits(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The size limit in bytes by directory name, for file systems with project quotas. 0 removes a limit. An omitted
+        directory keeps its limit.
+        """
+
     def __init__(
         self,
         *,
         roots: _abc.Iterable[_builtins.str] | None = ...,
         shared_root: _builtins.str = ...,
+        size_limits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["roots", b"roots", "shared_root", b"shared_root"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["roots", b"roots", "shared_root", b"shared_root", "size_limits", b"size_limits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -586,6 +614,7 @@ class MeasuredDirectory(_message.Message):
     FILES_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
     AGE_SECONDS_FIELD_NUMBER: _builtins.int
+    IS_LIMITED_FIELD_NUMBER: _builtins.int
     root: _builtins.str
     """An entry of `MeasureVolumes.roots`."""
     name: _builtins.str
@@ -598,6 +627,8 @@ class MeasuredDirectory(_message.Message):
     """Whether a part was not measured, because the tree is too large, too deep or unreadable."""
     age_seconds: _builtins.float
     """The time since the measurement."""
+    is_limited: _builtins.bool
+    """Whether a project quota enforces the volume's size."""
     def __init__(
         self,
         *,
@@ -607,10 +638,11 @@ class MeasuredDirectory(_message.Message):
         files: _builtins.int = ...,
         is_partial: _builtins.bool = ...,
         age_seconds: _builtins.float = ...,
+        is_limited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_seconds", b"age_seconds", "files", b"files", "is_partial", b"is_partial", "name", b"name", "root", b"root", "used_bytes", b"used_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_seconds", b"age_seconds", "files", b"files", "is_limited", b"is_limited", "is_partial", b"is_partial", "name", b"name", "root", b"root", "used_bytes", b"used_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -50,7 +50,8 @@ DEFINITION = AddonDefinition(
     idle_memory_mib={"local-path": local_path.IDLE_MEMORY_MIB},
     description=(
         "Provisions PersistentVolumes on a node's local disk with local-path-provisioner. Adds the StorageClasses "
-        "`local-path` and `local-path-retain`. Volume sizes are not enforced. Enabled by default in new clusters."
+        "`local-path` and `local-path-retain`. Volume sizes are enforced only for tenants, with `volumeSizes`. "
+        "Enabled by default in new clusters."
     ),
     setting_descriptions={
         "LocalStorage": {

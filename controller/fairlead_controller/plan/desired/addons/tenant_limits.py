@@ -54,6 +54,11 @@ def get_scratch_quota(tenant: Tenant, edition: Edition) -> str:
     return tenant.scratch or f"{tenant.pods * SCRATCH_GIB_PER_POD}Gi"
 
 
+def enforces_volume_sizes(tenant: Tenant, edition: Edition) -> bool:
+    """Return whether the agents limit a tenant's local volumes, where the file system has project quotas."""
+    return edition >= Edition.TENANT_MEMBERS and tenant.volume_sizes != UNLIMITED
+
+
 def build_labels(tenant: Tenant, edition: Edition) -> dict[str, str]:
     """Return the labels that subject a tenant's namespace to the policies."""
     if edition < Edition.TENANT_MEMBERS:
