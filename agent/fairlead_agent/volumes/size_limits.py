@@ -65,7 +65,7 @@ class SizeLimits:
 
         `measured_bytes` has the sizes that were measured since the last call. This method blocks.
         """
-        limited = set()
+        limited: set[str] = set()
         with suppress(HostFailure):
             directory = self._paths.resolve(root)
             with self._log_failure(directory), open_directory(directory, os.O_RDONLY) as fd:
