@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fairlead_controller.model.cluster_spec import UNLIMITED, ClusterConfig, Tenant
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.pools import list_runtimes
+from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons import admission
 from fairlead_controller.plan.desired.addons.tenant_rules import IS_NOT_CLUSTER_ADMIN, TENANT_LABEL
 from fairlead_controller.plan.k8s_objects import Document
@@ -52,6 +53,11 @@ def get_scratch_quota(tenant: Tenant, edition: Edition) -> str:
     if edition < Edition.TENANT_MEMBERS or tenant.scratch == UNLIMITED:
         return ""
     return tenant.scratch or f"{tenant.pods * SCRATCH_GIB_PER_POD}Gi"
+
+
+def enforces_volume_sizes(tenant: Tenant, edition: Edition) -> bool:
+    """Return whether the agents limit a tenant's local volumes, where the file system has project quotas."""
+    return edition >= Edition.TENANT_MEMBERS and tenant.volume_sizes != UNLIMITED
 
 
 def build_labels(tenant: Tenant, edition: Edition) -> dict[str, str]:
