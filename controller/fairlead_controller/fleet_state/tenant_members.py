@@ -1,4 +1,4 @@
-"""Ends the access of a deleted tenant's members, so that a later tenant with the same name does not inherit them."""
+"""Revokes the members of a deleted tenant, so that a later tenant with the same name does not inherit them."""
 
 from __future__ import annotations
 

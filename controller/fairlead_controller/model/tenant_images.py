@@ -13,7 +13,7 @@ from fairlead_wire.images.tenant_names import format_tenant_prefix, strip_regist
 MAX_IMAGES = 100
 """Per tenant. A tag needs almost no disk space, but every agent receives the list of all images."""
 MIN_AGE_SECONDS = 3600.0
-"""A push deletes no younger tag, which may not be deployed yet."""
+"""The minimum age of a tag that a push deletes. A newer tag may not be deployed yet."""
 
 
 class TenantScope(Protocol):

@@ -18,7 +18,7 @@ from fairlead_wire.applications.fields import get_time
 from fairlead_wire.kubernetes.object_fields import get_list
 
 MAX_MEASUREMENT_AGE_SECONDS = 13 * 3600
-"""An agent measures even its largest volumes every 12 hours. The report of a lost node stays."""
+"""Agents measure each volume about every 12 hours or sooner. An older size is probably from an offline node."""
 METRICS_DELAY_SECONDS = 60
 """metrics-server reports a container only after two scrapes."""
 QUOTA_NAME = "tenant"
@@ -104,7 +104,7 @@ def build_samples(
         is_complete = len(own_quotas) == 1 + len(tenant.namespaces)
         requested = _sum_amounts(own_quotas) if is_complete else None
         pod_count = sum(quota.pods for quota in own_quotas)
-        has_metrics = bool(pods_by_tenant[name]) or (bool(pods) and not pod_count)
+        has_metrics = bool(pods_by_tenant[name]) or (bool(pods) and is_complete and not pod_count)
         samples[name] = TenantSample(
             at,
             requested,

@@ -450,7 +450,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "scratch": (
             "Ephemeral storage quota: the maximum sum of the pods' `ephemeral-storage` limits, or `unlimited`. A "
             "container's default limit is 1Gi. If omitted, the quota is 2Gi times `pods`, but a tenant that has no "
-            "quota stays unlimited."
+            "quota yet stays unlimited."
         ),
         "maxObjectSize": (
             "Maximum size of the data in each Secret and ConfigMap, from `10Ki` to `999Ki`, or `unlimited` for "

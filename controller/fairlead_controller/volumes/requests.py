@@ -261,7 +261,7 @@ class VolumePlanner:
             or live["spec"].get("storageClassName") != manifest["spec"]["storageClassName"]
         ):
             raise ClaimRefused(
-                f"Claim {claim} exists, and uses other storage.", "Delete it, or restore into another claim."
+                f"PVC {claim} exists, and uses other storage.", "Delete it, or restore into another PVC."
             )
         return replace(volume, capacity=get_field(live, "spec", "resources", "requests", "storage") or volume.capacity)
 

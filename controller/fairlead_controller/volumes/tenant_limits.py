@@ -20,7 +20,7 @@ from fairlead_wire.reasons import Reason
 MAX_HOURLY_REQUESTS = 10
 """The limit for the backups of each claim, and for the restores and undos of each tenant."""
 MAX_UNCONFIRMED_RESTORES = 3
-"""Each keeps a copy of its volumes, which no ResourceQuota counts."""
+"""Each unconfirmed restore keeps a copy of its volumes, which no ResourceQuota counts."""
 BACKUP_QUOTA_FACTOR = 10
 """The total size of the members' backups, as a multiple of the tenant's storage quota."""
 MIN_BACKUP_BYTES = 1024**2

@@ -52,3 +52,11 @@ async def test_25_whole_months_are_kept_and_a_deleted_tenant_expires_with_its_us
     assert days == [DailyUsage(ids["shop"], last_expired + 1, 1.0, TOTALS)]
     records = await store.read(lambda stored: stored.tenant_usage.list_records())
     assert [(record.name, record.is_deleted) for record in records] == [("shop", True), ("idle", False)]
+
+
+async def test_a_record_spans_all_samples_if_the_clock_goes_back(store):
+    for at in (500.0, 900.0, 100.0):
+        await store.write(lambda stored, at=at: stored.tenant_usage.mark_seen("lab", ["shop"], at))
+
+    [record] = await store.read(lambda stored: stored.tenant_usage.list_records())
+    assert (record.first_seen_at, record.last_seen_at) == (100.0, 900.0)

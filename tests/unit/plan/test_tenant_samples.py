@@ -48,6 +48,11 @@ def test_pods_without_metrics_are_a_gap():
     assert build_samples(SPEC, [QUOTA._replace(pods=2)], pods, VolumeInventory(), 0.0)["shop"].used is None
 
 
+def test_no_metrics_and_no_quota_are_a_gap():
+    pods = [Reading("kube-system", Amounts(1, 1))]
+    assert build_samples(SPEC, [], pods, VolumeInventory(), 0.0)["shop"].used is None
+
+
 def test_a_span_is_divided_at_midnight_and_is_counted_once():
     span = TenantSample(DAY_SECONDS - 20, Amounts(cpu=1)), TenantSample(DAY_SECONDS + 40, Amounts(cpu=3))
 

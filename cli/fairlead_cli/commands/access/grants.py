@@ -36,7 +36,8 @@ ClustersOption = Annotated[
     typer.Option(
         "--cluster",
         metavar="CLUSTER",
-        help="Limit the role to this cluster. Can be repeated. Default: all clusters, or the only one with --tenant.",
+        help="Limit the role to this cluster. Can be repeated. Default: all clusters. With --tenant, the default is "
+        "the only cluster.",
     ),
 ]
 TenantOption = Annotated[

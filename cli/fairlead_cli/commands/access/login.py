@@ -81,7 +81,11 @@ def login(
     ] = None,
     tenant: Annotated[
         str,
-        typer.Option("--tenant", metavar="TENANT", help="Tenant of the single sign-on session."),
+        typer.Option(
+            "--tenant",
+            metavar="TENANT",
+            help="Tenant of the single sign-on session. Default: the tenant of your highest role, if any.",
+        ),
     ] = "",
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:

@@ -96,7 +96,7 @@ def create(
             "--pool",
             metavar="POOL",
             help="Create a token for an autoscaler's user data. --ttl can then be up to 730d, and --count limits the "
-            "pool's nodes at any one time. Fairlead forgets these nodes after their servers are deleted.",
+            "pool's nodes at any one time. Fairlead forgets a node that is offline for 30 minutes.",
         ),
     ] = "",
     long: Annotated[

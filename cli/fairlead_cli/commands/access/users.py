@@ -226,7 +226,7 @@ def revoke(
         bool,
         typer.Option(
             "--keep-credentials",
-            help="Do not revoke the credentials from `fairlead user create`, although the user may have a copy.",
+            help="Keep the credentials that the user created valid. The user may still have a copy of them.",
         ),
     ] = False,
     unseen: Annotated[

@@ -227,14 +227,14 @@ class TenantImages:
         kept = {image.reference, *select_used_tags(tags, used), *select_recent_tags(tags, self._deps.clock.now())}
         expired = choose_expired_tags(tags, kept, quota_bytes)
         if expired is None:
-            subject = "The images in use and the images of the last hour exceed"
+            subject = "The images that are in use or were pushed in the last hour exceed"
             fix = "Run `fairlead images rm`, delete old workloads, lower `revisionHistoryLimit` in your Deployments"
             raise _build_quota_error(scope, quota_bytes, subject, fix)
         return expired
 
     async def _read_workload_images(self, scope: TenantScope, next_step: str) -> set[str]:
         """Return the images that the workloads in a tenant's namespaces use. Raises `Refused` if that is unknown."""
-        unknown = Refused("Cannot check which images your workloads use, so no image was deleted.", next_step)
+        unknown = Refused("Cannot check which images your workloads use. No image was changed.", next_step)
         fleet = await self._deps.store.read(lambda repositories: repositories.fleets.get())
         if fleet and fleet.restored_at:  # The restored spec may not have all namespaces.
             raise unknown

@@ -59,7 +59,7 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
         now = self._deps.clock.now()
 
         def store_settings(repositories: Repositories) -> list[str]:
-            # The next change of a cluster would remove such a mapping, like that of a deleted tenant.
+            # The cluster's next change would silently remove a mapping to a tenant that does not exist.
             for scope in filter(None, (parse_tenant_scope(mapping.tenant) for mapping in settings.mappings)):
                 if not has_tenant(repositories, scope):
                     raise Missing(f"Tenant {scope} not found.", "Add the tenant to spec.tenants and apply the spec.")

@@ -56,7 +56,7 @@ class TenantService(tenants_pb2_grpc.TenantServiceServicer):
 
 
 def _read_cluster_filter(repositories: Repositories, caller: Principal, resource: str) -> str:
-    """Return the name of a request's cluster, or "". Raises `Missing` alike for an unknown and a foreign cluster.
+    """Return the name of a request's cluster, or "". Raises `Missing` if it is unknown or inaccessible.
 
     A deleted cluster is known while it has a usage history.
     """

@@ -209,7 +209,7 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
         if not (caller.invited or caller.renewable):
             raise Refused(
                 "This certificate cannot be renewed because it was issued with a fixed lifetime.",
-                "Ask an admin to replace it with `fairlead user create`, or for an invitation.",
+                "Ask an admin for an invitation, or for a new credential from `fairlead user create`.",
             )
         days = CERTIFICATE_DAYS if caller.invited else RENEWABLE_DAYS
         key = extract_public_key(request.csr)
@@ -360,7 +360,7 @@ def _read_grantee(repositories: Repositories, grantee: Principal, verb: str, now
     if stored is None:
         if caller.tenant and sum(can_manage(caller, user) for user in repositories.users.all()) >= MAX_MEMBERS:
             raise Refused(
-                f"Tenant {caller.tenant} has {MAX_MEMBERS} user names, including former members.",
+                f"Tenant {caller.tenant} has reached its limit of {MAX_MEMBERS} user names, including former members.",
                 "Reuse the name of a former member, or ask a fleet admin to add the user.",
             )
         return User(name)

@@ -419,7 +419,7 @@ async def _find_skipped(planner: VolumePlanner) -> dict[str, FairleadError]:
     busy = {item.claim for item in planner.inventory.operations if item.changes_volume}
     for volume in planner.inventory.volumes:
         if volume.is_excluded:
-            skipped[volume.claim] = Refused("Name the claim to back it up anyway.")
+            skipped[volume.claim] = Refused("Name the PVC to back it up anyway.")
         elif not busy.isdisjoint(member.claim for member in await planner.list_group(volume)):
             skipped[volume.claim] = Refused("The volume is being restored or moved.", "Back it up afterward.")
     return skipped

@@ -49,7 +49,7 @@ def read_tenants(repositories: Repositories, user: Principal, cluster: str = "",
 
 
 def read_records(repositories: Repositories, user: Principal, cluster: str = "", name: str = "") -> list[TenantRecord]:
-    """Return the usage histories that a user can access, sorted. A member cannot access an earlier tenant's."""
+    """Return the usage histories that a user can access, sorted. Members get none of deleted tenants."""
     records = (
         record
         for record in repositories.tenant_usage.list_records()
@@ -104,7 +104,7 @@ def _build_applications(status: ApplicationStatus, name: str) -> applications_pb
     reports = status.report.tenants if status.report and status.failures <= MAX_HIDDEN_FAILURES else ()
     if report := next((item for item in reports if item.name == name), None):
         return build_summary_message(report)
-    error = "No agent has reported them. If this lasts, ask a fleet admin to check the cluster and upgrade its agents."
+    error = "No agent has reported the applications. Ask a fleet admin to check the cluster and upgrade its agents."
     return applications_pb2.ApplicationSummary(error=error)
 
 

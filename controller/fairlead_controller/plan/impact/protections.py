@@ -109,7 +109,7 @@ def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
         return notes
     if deleted := sorted(old.spec.spec.tenants.keys() - new.spec.spec.tenants.keys()):
         notes.append(
-            "The members, credentials and group roles of these tenants are revoked, and an undo does not restore "
+            "The members, credentials and SSO group roles of these tenants are revoked, and an undo does not restore "
             f"them: {join_names(deleted)}."
         )
     remaining = sorted(

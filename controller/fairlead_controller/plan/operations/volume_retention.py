@@ -18,9 +18,9 @@ SETTLING_DAYS = 7
 MIN_SHRINK_BYTES = 1024**2
 """A smaller loss is normal for a volume with only a few state files."""
 MEMBER_RETENTION = 5
-"""The number of a volume's backups that are kept from those that a tenant's members have requested."""
+"""The number of members' manual backups that are kept for each volume."""
 FOLLOW_UP_RETENTION = 2
-"""The same for the backups that members have caused without a request, as with a restore."""
+"""The number of automatic backups that are kept for each volume after members' actions, such as restores."""
 
 
 def list_expired_backups(backups: Sequence[VolumeBackup], settings: VolumeBackupSettings | None) -> list[VolumeBackup]:

@@ -27,7 +27,8 @@ class SqlTenantUsage(Repository):
         records = {}
         for name in names:
             if row := known.get(name):
-                records[name] = TenantRecord(row.id, cluster, name, row.first_seen_at, max(row.last_seen_at, at))
+                first, last = min(row.first_seen_at, at), max(row.last_seen_at, at)  # The clock can go back.
+                records[name] = TenantRecord(row.id, cluster, name, first, last)
             else:
                 last_id += 1
                 records[name] = TenantRecord(last_id, cluster, name, at, at)
@@ -37,7 +38,7 @@ class SqlTenantUsage(Repository):
                 "cluster": cluster,
                 "name": name,
                 "first_seen_at": record.first_seen_at,
-                "last_seen_at": at,
+                "last_seen_at": record.last_seen_at,
                 "is_deleted": False,
             }
             for name, record in records.items()

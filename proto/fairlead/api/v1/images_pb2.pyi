@@ -177,7 +177,7 @@ class ListFleetImagesResponse(_message.Message):
     quota_bytes: _builtins.int
     """For a tenant's member: the tenant's image quota, in bytes."""
     pull_prefix: _builtins.str
-    """For a tenant's member: the text that pods need before a reference, such as `192.0.2.10:7072/`. Empty if all pods
+    """For a tenant's member: the registry prefix for image references, such as `192.0.2.10:7072/`. Empty if all pods
     run on containerd.
     """
     @_builtins.property

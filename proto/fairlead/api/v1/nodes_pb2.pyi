@@ -1729,7 +1729,8 @@ class CreateTokenRequest(_message.Message):
     """Whether servers that use the token must be approved with `AcceptServer` before they join."""
     pool: _builtins.str
     """The pool of `cluster` that an autoscaler's servers join. The token then lasts up to 730 days, and `count` limits its
-    nodes at any one time. Such a node is forgotten 30 minutes after its server is deleted, unless it has volumes.
+    nodes at any one time. Such a node is forgotten after it has been offline for 30 minutes, unless it has volumes
+    or most of the fleet went offline with it.
     """
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:

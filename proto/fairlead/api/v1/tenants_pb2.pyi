@@ -79,7 +79,7 @@ class Tenant(_message.Message):
     cluster: _builtins.str
     """The resource name of its cluster, in the format `clusters/NAME`."""
     image_prefix: _builtins.str
-    """The start of the names of its images in the fleet's registry."""
+    """The prefix of the tenant's image names in the fleet's registry."""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The namespaces that share the quota."""

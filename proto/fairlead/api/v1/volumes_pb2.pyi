@@ -145,7 +145,7 @@ class VolumeOperation(_message.Message):
     lost_file_count: _builtins.int
     """The number of all omitted files and directories."""
     keeps_previous: _builtins.bool
-    """Whether previous contents are kept. Unlike `previous_node`, this is also set for a tenant's member."""
+    """Whether the volume's previous contents are kept. Unlike `previous_node`, this is also set for a tenant's member."""
     @_builtins.property
     def backup(self) -> Global___VolumeBackup:
         """The backup that is restored or was created, if any."""
