@@ -87,7 +87,8 @@ async def _has_gap(
     names = {item.pod_name for item in metrics if item.namespace == namespace}
     check = partial(is_unmeasured, measured_names=names, now=deps.clock.now())
     try:
-        async with asyncio.timeout(PODS_TIMEOUT_SECONDS), turns:
+        # One tenant's slow lists must not use up the time of the tenants that wait for their turn.
+        async with asyncio.timeout(TIMEOUT_SECONDS), turns, asyncio.timeout(PODS_TIMEOUT_SECONDS):
             return any(await list_summaries(deps, cluster, query, check))
     except (FairleadError, TimeoutError) as error:
         _log.debug("cannot list a tenant's pods", cluster=cluster, namespace=namespace, error=str(error))

@@ -454,7 +454,8 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "maxObjectSize": (
             "Maximum size of the data in each Secret and ConfigMap, from `10Ki` to `999Ki`, or `unlimited` for "
-            "Kubernetes' limit of 1Mi. If omitted, it is 256Ki, but a tenant that has no limit stays unlimited."
+            "Kubernetes' limit of 1Mi. If omitted, it is 256Ki, but a tenant that has no limit stays unlimited. "
+            "Any size also limits each pod's labels to 8 KiB."
         ),
         "priorityClasses": "PriorityClasses that the tenant's pods can use, in addition to a `globalDefault` class, "
         "or `unlimited`.",

@@ -182,7 +182,7 @@ class ClusterAccess:
 
     async def read_readiness(self, volume: Volume) -> dict[str, bool]:
         """Return whether each pod that uses a volume is ready, by NAMESPACE/NAME."""
-        return parse_readiness(await self.list_objects("pods", volume.namespace), volume.claim)
+        return parse_readiness(await self.list_objects("pods", volume.namespace), volume.claim, self.deps.clock.now())
 
     async def request(self, method: str, target: str, body: Object | None = None) -> Object:
         """Send a request to the Kubernetes API. The result is empty if the object does not exist."""

@@ -18,6 +18,7 @@ from fairlead_controller.plan.operations.restore.volumes import (
     get_storage_root,
     get_volume_node,
 )
+from fairlead_wire.applications.fields import get_time
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list, get_map, is_pod_ready
 from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 
@@ -134,15 +135,20 @@ def parse_users(pods: Iterable[Object], claim: str) -> Iterator[VolumeUser]:
         )
 
 
-def parse_readiness(pods: Iterable[Object], claim: str) -> dict[str, bool]:
-    """Return whether each pod of a claim is ready or has succeeded, by NAMESPACE/NAME. A pod needs no node."""
+def parse_readiness(pods: Iterable[Object], claim: str, now: float) -> dict[str, bool]:
+    """Return whether each pod of a claim is ready or has succeeded, by NAMESPACE/NAME. A pod needs no node.
+
+    A terminating pod counts as not ready until its grace period ends. On a lost node, such a pod stays forever.
+    """
     namespace, _, name = claim.partition("/")
     readiness = {}
     for pod in pods:
         claims = (get_field(item, "persistentVolumeClaim", "claimName") for item in get_list(pod, "spec", "volumes"))
         phase = get_field(pod, "status", "phase")
-        if name in claims and phase != "Failed" and "deletionTimestamp" not in pod["metadata"]:
-            readiness[f"{namespace}/{pod['metadata']['name']}"] = phase == "Succeeded" or is_pod_ready(pod)
+        deleted_at = get_time(pod, "metadata", "deletionTimestamp")
+        if name in claims and phase != "Failed" and not 0 < deleted_at < now:
+            is_ready = phase == "Succeeded" or is_pod_ready(pod)
+            readiness[f"{namespace}/{pod['metadata']['name']}"] = is_ready and not deleted_at
     return readiness
 
 

@@ -68,7 +68,8 @@ def test_only_the_current_pods_of_the_claim_count():
         }
 
     pods = [
-        build_pod("old", "Running", "True", deletionTimestamp="now"),
+        build_pod("lost", "Running", "True", deletionTimestamp="1970-01-01T00:00:30Z"),
+        build_pod("old", "Running", "True", deletionTimestamp="1970-01-01T00:01:30Z"),
         build_pod("evicted", "Failed"),
         build_pod("other", "Pending", claim="log"),
         build_pod("new", "Pending"),
@@ -76,4 +77,9 @@ def test_only_the_current_pods_of_the_claim_count():
         build_pod("web", "Running", "True"),
     ]
 
-    assert parse_readiness(pods, "shop/data") == {"shop/new": False, "shop/job": True, "shop/web": True}
+    assert parse_readiness(pods, "shop/data", 60) == {
+        "shop/old": False,
+        "shop/new": False,
+        "shop/job": True,
+        "shop/web": True,
+    }
