@@ -17,6 +17,7 @@ from itertools import chain, count
 from typing import Any, TypeVar
 
 from fairlead.api.v1 import clusters_pb2, fleet_pb2, people_pb2
+from fairlead.client.endpoints import pin_context
 from fairlead.client.proxy import host_and_port
 from fairlead_cli import contexts
 from fairlead_cli.bringup.fleet import ClusterTarget, run_with_client
@@ -103,7 +104,8 @@ class FleetAccess:
         for saved in list_fleet_contexts(fleet_id):
             self.context = saved
             if host.target and saved.endpoint == join_address(TUNNEL_HOST, self.tunnel_ports[0]):
-                self.context = replace(saved, endpoints=(), file="")  # like a new context, it is saved after the prompt
+                # Like a new context, it is saved after the prompt.
+                self.context = replace(saved, endpoints=(), takeover_endpoints=(), file="")
                 if self._try_routes(server, generation):
                     self.context = saved if self.get_context().endpoint == saved.endpoint else self.context
                     return
@@ -125,14 +127,14 @@ class FleetAccess:
         self.fleet_port = parse_fleet_port(fleet)
         wait_for_controller(server.host, self.fleet_port)
         for saved in stale:
-            self.context = replace(saved, endpoints=(), file="")
+            self.context = replace(saved, endpoints=(), takeover_endpoints=(), file="")
             if self._try_routes(server, generation):
                 break
         else:
             self.connect(server, fleet)
         working = self.get_context()
         for saved in stale:
-            contexts.save(_move_context(contexts.find(saved.name), working.endpoint))
+            contexts.save(pin_context(contexts.find(saved.name), working.endpoint))
             if saved.name == working.name:
                 self.context = contexts.find(saved.name)
 
@@ -183,14 +185,6 @@ class FleetAccess:
             return self.run(probe)
         except (Unreachable, Unidentified, Denied, Invalid):
             return False
-
-
-def _move_context(context: contexts.Context, endpoint: str) -> contexts.Context:
-    """Return a context with only this controller address, so that it cannot return to the old controller."""
-    sso_endpoint = context.sso_endpoint
-    if sso_endpoint:
-        sso_endpoint = join_address(host_and_port(endpoint)[0], host_and_port(sso_endpoint)[1])
-    return replace(context, endpoint=endpoint, endpoints=(), sso_endpoint=sso_endpoint, sso_endpoints=())
 
 
 def _print_warnings(response: clusters_pb2.ApplyClusterResponse) -> None:

@@ -220,7 +220,7 @@ class ImageSupply:
                 return f"imported, and kept the newer builds of {', '.join(sorted({item.name for item in outdated}))}"
         else:
             endpoint = f"127.0.0.1:{access.fleet_port}"
-            context = replace(access.get_context(), endpoint=endpoint, endpoints=())
+            context = replace(access.get_context(), endpoint=endpoint, endpoints=(), takeover_endpoints=())
             self.server.host.change(report, "run_job", "import_bundle", json.dumps(asdict(context)))
         return "imported"
 

@@ -58,6 +58,8 @@ class AccessRule:
     """Whether the RPC handles credentials or may return secrets, so it is audited even without an event."""
     allows_sso: bool = True
     """False if the RPC would let a single sign-on user keep access after the session expires."""
+    allows_credentials: bool = True
+    """False if the RPC would let a CI credential keep access after it expires."""
 
     @property
     def audited(self) -> bool:
@@ -81,7 +83,9 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "ResumeRollout": AccessRule(OPERATORS, NAMED, event="rollout-resumed"),
         "ListRevisions": AccessRule(VIEWERS, NAMED),
         "GetRevision": AccessRule(VIEWERS, NAMED),
-        "ExportCluster": AccessRule(ADMINS, NAMED, event="cluster-exported", allows_sso=False),
+        "ExportCluster": AccessRule(
+            ADMINS, NAMED, event="cluster-exported", allows_sso=False, allows_credentials=False
+        ),
         "GetHookLogs": AccessRule(LOG_READERS, NAMED, sensitive=True),
     },
     "fairlead.api.v1.OperationService": {
@@ -237,7 +241,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
     },
     "fairlead.api.v1.SsoService": {
         "GetSsoSettings": AccessRule(ADMINS),
-        "SetSsoSettings": AccessRule(ADMINS, event="sso-set", allows_sso=False),
+        "SetSsoSettings": AccessRule(ADMINS, event="sso-set", allows_sso=False, allows_credentials=False),
         "DeleteSsoSettings": AccessRule(ADMINS, event="sso-removed", allows_sso=False),
         "AllowSsoUser": AccessRule(ADMINS, event="sso-user-allowed"),
     },

@@ -72,8 +72,10 @@ class Authorizer:
         try:
             async with self._limit_lifetime(call):
                 try:
-                    await self._check_user(call, has_certificate)
+                    user = await self._check_user(call, has_certificate)
                     rule = access.authorize_method(call.method, call.principal)
+                    if not rule.allows_credentials and user is not None and user.list_creators(self._clock.now()):
+                        raise _build_credential_error(call)
                 except Denied:
                     await _read_denied_request(call, read_request)
                     raise
@@ -125,8 +127,8 @@ class Authorizer:
         finally:
             timeouts.discard(timeout)
 
-    async def _check_user(self, call: CallContext, has_certificate: bool) -> None:
-        """Raise `Denied` if the user is revoked, and otherwise record when the certificate was last used."""
+    async def _check_user(self, call: CallContext, has_certificate: bool) -> User | None:
+        """Record the certificate's use, and return the user's earlier record. Raises `Denied` for a revoked user."""
         caller = call.principal
         now = self._clock.now()
         user = await self._store.read(lambda repositories: repositories.users.get(caller.name))
@@ -145,6 +147,7 @@ class Authorizer:
                         repositories, caller, call.expires_at, now, is_seen=True, certificate=call.certificate
                     )
                 )
+        return user
 
     async def _check_subject(
         self, call: CallContext, rule: AccessRule, read_request: Callable[[], Awaitable[Any]]
@@ -230,6 +233,15 @@ async def _read_denied_request(call: CallContext, read_request: Callable[[], Awa
 
 def _get_method_name(call: CallContext) -> str:
     return call.method.rpartition("/")[2]
+
+
+def _build_credential_error(call: CallContext) -> Denied:
+    return Denied(
+        f"Permission denied: {call.principal.name} is a credential and cannot call {_get_method_name(call)}, which "
+        "could extend access beyond its lifetime.",
+        "Use a context from an invitation or from `fairlead-controller admin-cert`.",
+        reason=Reason.ROLE_TOO_LOW,
+    )
 
 
 def _build_revoked_error(call: CallContext) -> Denied:

@@ -68,7 +68,8 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
             async with self._deps.authorizer.authorize_call(call_context, call.peek_request):
                 await self._ca_guard.track_user(caller.name, certificate, call.context)
                 yield
-                announce_endpoints(call.context, self._deps.endpoints.fleet)  # the call may have changed them
+                endpoints = self._deps.endpoints  # the call may have changed them
+                announce_endpoints(call.context, endpoints.fleet, endpoints.holders)
 
     async def _authorize_agent(self, method: str, caller: Principal) -> None:
         """Raise `Denied` unless agents may call the method and the caller is an enrolled node."""

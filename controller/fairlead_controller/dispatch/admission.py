@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from fairlead_controller.model.event import Event
@@ -10,6 +11,7 @@ from fairlead_controller.model.fleet import TokenRecord
 from fairlead_controller.model.label_rule import compute_labels
 from fairlead_controller.model.node import RECREATE_AGENT_HINT, Node, NodeRecovery
 from fairlead_controller.model.pending_node import WaitingServer
+from fairlead_controller.plan.placement.vanished_nodes import GRACE_SECONDS
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Exists, Invalid, Refused, Unidentified, Unreachable
 from fairlead_wire.protocol.facts import Facts
@@ -40,11 +42,13 @@ class Applicant:
     node_id: str
 
 
-def admit_applicant(repositories: Repositories, applicant: Applicant, now: float) -> Node | WaitingServer:
+def admit_applicant(
+    repositories: Repositories, applicant: Applicant, now: float, last_seen: Mapping[str, float]
+) -> Node | WaitingServer:
     """Consume the applicant's join token and return its node, which the caller must store.
 
     A retry with the same key and token returns the same node. If the token requires approval, the result is a
-    `WaitingServer` until an admin approves it.
+    `WaitingServer` until an admin approves it. `last_seen` has the time of each node's last message, by node ID.
 
     Raises `Unidentified` for an unknown token, and `Refused` for an expired, used or revoked token. Raises `Invalid`
     for an invalid hostname, and `Exists` if a node with another key has the name.
@@ -61,7 +65,7 @@ def admit_applicant(repositories: Repositories, applicant: Applicant, now: float
         return _poll_approval(repositories, token, applicant, pending, now)
     _check_token(token, now)
     if token.pool:
-        _check_pool_has_room(repositories, token, applicant.facts.hostname)
+        _check_pool_has_room(repositories, token, applicant.facts.hostname, now, last_seen)
     check_hostname(applicant.facts.hostname)
     _check_name_is_free(repositories, token, applicant.facts)
     return (
@@ -157,13 +161,20 @@ def _check_token(token: TokenRecord, now: float) -> None:
         raise Refused(f"Join token {token.id} has expired.", REJOIN_HINT)
 
 
-def _check_pool_has_room(repositories: Repositories, token: TokenRecord, hostname: str) -> None:
-    """Raise `Unreachable`, which makes the agent retry, until a vanished node of the pool has been forgotten."""
-    names = [node.name for node in repositories.nodes.all() if node.token_id == token.id]
+def _check_pool_has_room(
+    repositories: Repositories, token: TokenRecord, hostname: str, now: float, last_seen: Mapping[str, float]
+) -> None:
+    """Raise `Unreachable`, which makes the agent retry, until the pool has room for another node.
+
+    A node that has vanished but is not forgotten does not count, up to a total of twice the token's limit.
+    """
+    nodes = [node for node in repositories.nodes.all() if node.token_id == token.id]
+    seen_at = {**repositories.nodes.get_last_seen(), **last_seen}
+    recent = [node for node in nodes if now - (seen_at.get(node.id) or node.enrolled_at) < GRACE_SECONDS]
     next_step = "Wait until Fairlead forgets the deleted server, or run `fairlead node forget NAME`."
-    if hostname in names:
+    if any(node.name == hostname for node in nodes):
         raise Unreachable(f"Pool {token.pool} still has an earlier node named {hostname}.", next_step)
-    if len(names) >= token.count:
+    if len(recent) >= token.count or len(nodes) >= 2 * token.count:
         raise Unreachable(f"Join token {token.id} has reached its limit of {token.count} nodes.", next_step)
 
 

@@ -42,6 +42,7 @@ class EndpointPublisher:
         self._feed = feed
         self._clock = clock
         self.fleet: FleetRecord | None = None
+        self.holders: tuple[Endpoint, ...] = ()
         self._sessions: dict[str, Session] = {}
         self._reports: dict[str, AgentEndpoints] = {}
         self._message = pb.ControllerEndpoints()
@@ -91,7 +92,8 @@ class EndpointPublisher:
 
     def set_holders(self, holders: Sequence[Endpoint]) -> None:
         """Send the addresses of the nodes that store the controller's backup to the agents, if they have changed."""
-        encoded = encode_endpoints(select_valid(holders))
+        self.holders = select_valid(holders)
+        encoded = encode_endpoints(self.holders)
         if encoded != list(self._message.holders):
             self._message = pb.ControllerEndpoints(endpoints=self._message.endpoints, holders=encoded)
             for session in self._sessions.values():

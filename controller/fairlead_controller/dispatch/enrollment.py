@@ -29,7 +29,7 @@ from fairlead_controller.pki.fleet_trust import read_trust, record_issuance
 from fairlead_controller.pki.signing import IssueStamp, PublicKey, read_expiry
 from fairlead_controller.plan.rollout.fleet_ca import choose_node_issuer
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_controller.wiring.ports import Clock
+from fairlead_controller.wiring.ports import Clock, Sessions
 from fairlead_wire.errors import Denied, Invalid, Unreachable
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Facts
@@ -61,10 +61,11 @@ class FleetIssuer:
 class EnrollmentService(EnrollmentServiceServicer):
     """The gRPC service that exchanges join tokens for node certificates and renews expired certificates."""
 
-    def __init__(self, store: Store, feed: ChangeFeed, clock: Clock) -> None:
+    def __init__(self, store: Store, feed: ChangeFeed, clock: Clock, sessions: Sessions) -> None:
         self._store = store
         self._feed = feed
         self._clock = clock
+        self._sessions = sessions
         # One transaction at a time is queued, so that users do not wait behind hundreds of joining servers.
         self._write_lock = asyncio.Lock()
 
@@ -88,11 +89,12 @@ class EnrollmentService(EnrollmentServiceServicer):
         )
         stamp = IssueStamp.generate(self._clock)
         node_id = self._clock.random_bytes(NODE_ID_BYTES).hex()
+        last_seen = dict(self._sessions.get_last_seen())  # The transaction runs in another thread.
 
         def enroll_and_sign(repositories: Repositories) -> tuple[FleetIssuer, Node, bytes] | WaitingServer:
             issuer = FleetIssuer.read(repositories)
             applicant = Applicant(request.token_secret, facts, key_digest, node_id)
-            node = admit_applicant(repositories, applicant, stamp.now)
+            node = admit_applicant(repositories, applicant, stamp.now, last_seen)
             if isinstance(node, WaitingServer):
                 return node
             chain = issue_node_certificate(issuer.ca, node.id, request.csr, stamp)

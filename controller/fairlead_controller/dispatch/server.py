@@ -102,7 +102,8 @@ class Dispatch:
 
 def add_enrollment_services(server: grpc.aio.Server, dispatch: Dispatch) -> None:
     """Register the agent services that require no client certificate."""
-    add_EnrollmentServiceServicer_to_server(EnrollmentService(dispatch.store, dispatch.feed, dispatch.clock), server)
+    service = EnrollmentService(dispatch.store, dispatch.feed, dispatch.clock, dispatch.sessions)
+    add_EnrollmentServiceServicer_to_server(service, server)
 
 
 def add_fleet_services(server: grpc.aio.Server, dispatch: Dispatch) -> None:

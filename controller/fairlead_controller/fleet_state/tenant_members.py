@@ -30,6 +30,11 @@ def revoke_former_members(repositories: Repositories, cluster: str, now: float) 
         mappings = tuple(item for item in settings.mappings if not _has_deleted(repositories, cluster, item.clusters))
         if mappings != settings.mappings:
             repositories.sso_settings.put(replace(settings, mappings=mappings))
+            groups = ", ".join(sorted({item.group for item in settings.mappings if item not in mappings}))
+            message = (
+                f"Removed the roles of the single sign-on groups {groups} in deleted tenants of cluster {cluster}."
+            )
+            repositories.events.append(Event("sso-set", message), now)
     names = []
     for user in repositories.users.all():
         has_access = user.get_state(now) in ("active", "invited")

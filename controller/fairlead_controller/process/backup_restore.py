@@ -11,6 +11,7 @@ nothing, so it needs no confirmation.
 from __future__ import annotations
 
 import asyncio
+import math
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -21,7 +22,7 @@ from pathlib import Path
 
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.event import DATABASE_RESTORED, Event
-from fairlead_controller.model.fleet import FleetRecord
+from fairlead_controller.model.fleet import FleetRecord, TokenRecord
 from fairlead_controller.model.user import User
 from fairlead_controller.process import drill
 from fairlead_controller.process.address import store_address
@@ -53,7 +54,7 @@ class RestoreResult:
     """The result of restoring the database from a backup.
 
     `replaced` is the new path of the previous SQLite database, and `replaced_postgres` is a backup of the previous
-    PostgreSQL database. `revoked` is the number of revoked join tokens. `has_revocations` is whether the user
+    PostgreSQL database. `revoked` has the revoked join tokens. `has_revocations` is whether the user
     revocations since the backup could be read from the previous database. `s3_settings` is the S3 storage that the
     restored controller uses. `restoring_clusters` had a running etcd restore when the backup was created.
     `cleaned_rows` had text that PostgreSQL cannot store.
@@ -61,13 +62,26 @@ class RestoreResult:
 
     fleet: FleetRecord
     replaced: Path | None
-    revoked: int
+    revoked: tuple[TokenRecord, ...]
     has_revocations: bool
     s3_settings: S3Settings | None = None
     restoring_clusters: tuple[str, ...] = ()
     is_migration: bool = False
     replaced_postgres: Path | None = None
     cleaned_rows: int = 0
+
+    def describe_revoked_tokens(self) -> Iterator[str]:
+        """Yield the number of revoked join tokens, and how to replace those of autoscalers."""
+        if self.revoked:
+            yield f"Revoked {len(self.revoked)} join token(s) that may have been used since the backup."
+        for token in self.revoked:
+            if token.pool:
+                days = math.ceil((token.expires_at - token.created_at) / 86_400)
+                yield (
+                    f"Warning: The autoscaler of pool {token.pool} cannot add servers with join token {token.id}. Run "
+                    f"`fairlead token create --cluster {token.cluster} --pool {token.pool} --count {token.count} "
+                    f"--ttl {days}d`, and put the new join command into its user data."
+                )
 
 
 @dataclass(frozen=True)
@@ -263,7 +277,7 @@ async def _prepare_migration(restore: _Restore) -> RestoreResult:
         message = f"Migrated the database from SQLite to PostgreSQL (fleet generation {fleet.generation})."
         repositories.events.append(Event("database-migrated", message), now)
         repositories.audit.append(make_local_audit_line("restore", restore.source.name), now)
-        return RestoreResult(fleet, None, 0, True, repositories.s3_settings.get(), is_migration=True)
+        return RestoreResult(fleet, None, (), True, repositories.s3_settings.get(), is_migration=True)
 
     return await _change_backup(restore, prepare)
 
@@ -314,8 +328,8 @@ def _open_backup(scratch_dir: Path, data_dir: Path, key: KeySource | None) -> Sq
 
 def mark_restored(
     repositories: Repositories, source: Path, current_fleet: tuple[str, int] | None, now: float
-) -> tuple[FleetRecord, int]:
-    """Mark a backup's database as restored, and return the fleet record and the number of revoked join tokens.
+) -> tuple[FleetRecord, tuple[TokenRecord, ...]]:
+    """Mark a backup's database as restored, and return the fleet record and the revoked join tokens.
 
     `current_fleet` is the fleet ID and generation of the database that is being replaced. The new generation exceeds
     that of both databases. Agents that have seen a higher generation report it.
@@ -342,13 +356,13 @@ def mark_restored(
     return restored, revoked
 
 
-def _revoke_tokens(repositories: Repositories, now: float) -> int:
-    """Revoke all valid join tokens and return their number. They may have been used up since the backup."""
+def _revoke_tokens(repositories: Repositories, now: float) -> tuple[TokenRecord, ...]:
+    """Revoke all valid join tokens and return them. They may have been used up since the backup."""
     unused = [token for token in repositories.tokens.all() if not token.is_used_up and not token.revoked_at]
     valid = [token for token in unused if token.expires_at > now]
     for token in valid:
         repositories.tokens.revoke(token.id, now)
-    return len(valid)
+    return tuple(valid)
 
 
 def _reapply_revocations(repositories: Repositories, epochs: Mapping[str, int], now: float) -> None:

@@ -126,8 +126,7 @@ def _describe_database(result: RestoreResult, origin: str) -> Iterator[str]:
         yield f"Saved the previous content of the PostgreSQL database as {result.replaced_postgres}."
     if result.replaced is not None:
         yield f"Moved the previous database to {result.replaced}."
-    if result.revoked:
-        yield f"Revoked {result.revoked} join token(s) that may have been used since the backup."
+    yield from result.describe_revoked_tokens()
     for cluster in result.restoring_clusters:
         yield (
             f"Warning: this backup was created during an etcd restore of cluster {cluster}, which continues after "

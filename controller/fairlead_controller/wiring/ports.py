@@ -27,6 +27,7 @@ from fairlead_wire.errors import Unreachable
 from fairlead_wire.images.debian_packages import DebianPackage
 from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
+from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.protocol.inspection import InspectHost
 from fairlead_wire.protocol.usage import Usage
 from fairlead_wire.protocol.verification import SnapshotComparison
@@ -139,6 +140,11 @@ class Endpoints(Protocol):
     @property
     def fleet(self) -> FleetRecord | None:
         """The fleet with its endpoints as of the last `reload`."""
+        ...
+
+    @property
+    def holders(self) -> Sequence[Endpoint]:
+        """The addresses that a controller would have on the nodes that store its backup."""
         ...
 
     async def reload(self) -> None:

@@ -7,10 +7,11 @@ from typing import NamedTuple
 import grpc
 
 from fairlead.client.contexts import Context
-from fairlead.client.endpoints import list_candidates
+from fairlead.client.endpoints import list_candidates, list_takeover_candidates
 from fairlead.client.failures import NEW_CONTEXT
 from fairlead.client.proxy import host_and_port, needs_proxy
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import Invalid, Unreachable
+from fairlead_wire.protocol.endpoints import TAKEOVER_METADATA
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.failover import try_addresses, wait_until_connected
 
@@ -18,6 +19,9 @@ SEARCH_SECONDS = 10.0
 TAKEOVER_SECONDS = 4.0
 """How long to keep trying if every address refuses connections, as it does while a standby takes over."""
 RETRY_SECONDS = 0.2
+HOLDER_SECONDS = 2.0
+"""The timeout of one attempt at a holder, whose firewall usually drops the packets until a takeover."""
+_ANY_USERS_METHOD = "/fairlead.api.v1.FleetCaService/GetCaBundle"
 
 
 class Channels(NamedTuple):
@@ -57,24 +61,42 @@ async def dial(context: Context, address: str = "") -> Channels:
 async def find_leader(context: Context) -> Channels:
     """Return connected channels to the first of the context's addresses that completes a TLS handshake.
 
-    Raises `Unreachable` if no address does.
+    The addresses for a takeover come last. Raises `Unreachable` if no address does.
     """
+    candidates = list_candidates(context)
 
     async def connect(address: str) -> Channels:
         channels = await dial(context, address)
         try:
-            await wait_until_connected(channels.calls)
+            if address in candidates:
+                await wait_until_connected(channels.calls)
+            elif not await _has_taken_over(channels.calls):
+                raise Unreachable("No controller has taken over.")
         except BaseException:
             await channels.close()
             raise
         return channels
 
     _, channels = await try_addresses(
-        list_candidates(context),
+        (*candidates, *list_takeover_candidates(context)),
         connect,
         timeout=SEARCH_SECONDS,
         get_retry_delay=lambda: RETRY_SECONDS,
-        patience=TAKEOVER_SECONDS,
+        patience=TAKEOVER_SECONDS if len(candidates) > 1 else 0.0,
         discard=Channels.close,
     )
     return channels
+
+
+async def _has_taken_over(channel: grpc.aio.Channel) -> bool:
+    """Return whether a holder runs a controller that took over. A recovery drill has the same certificate.
+
+    A denial counts too, so that a revoked user learns the reason. Such a user can change nothing in a drill.
+    """
+    method: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(_ANY_USERS_METHOD)
+    call = method(b"", timeout=HOLDER_SECONDS)
+    try:
+        await call
+    except grpc.aio.AioRpcError as error:
+        return error.code() is grpc.StatusCode.PERMISSION_DENIED
+    return bool((await call.trailing_metadata()).get(TAKEOVER_METADATA))

@@ -27,7 +27,7 @@ NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 VARIABLE_CONTEXT = f"env:{CREDENTIAL_VARIABLE}"
 """The name of the context in the environment variable. No saved context can have this name."""
 _STORED_FIELDS = ("name", "endpoint", "fleet_id", "authority", "certificate", "key")
-_OPTIONAL_FIELDS = ("sso_endpoint", "endpoints", "sso_endpoints")
+_OPTIONAL_FIELDS = ("sso_endpoint", "endpoints", "sso_endpoints", "takeover_endpoints")
 
 
 @dataclass(frozen=True)
@@ -55,6 +55,8 @@ class Context:
     """The "host:port" of the fleet listeners to fail over to. Clients learn them from the controller."""
     sso_endpoints: tuple[str, ...] = ()
     """The enrollment endpoints to try if `sso_endpoint` does not respond."""
+    takeover_endpoints: tuple[str, ...] = ()
+    """The fleet listeners at which a controller can take over. Clients accept only such a controller at them."""
 
 
 def config_directory(environment: Mapping[str, str] = os.environ) -> Path:
@@ -238,6 +240,7 @@ def _parse_context(content: object, name: str, path: str) -> Context:
         sso_endpoint=str(content.get("sso_endpoint") or ""),
         endpoints=_parse_addresses(path, content, "endpoints"),
         sso_endpoints=_parse_addresses(path, content, "sso_endpoints"),
+        takeover_endpoints=_parse_addresses(path, content, "takeover_endpoints"),
     )
 
 

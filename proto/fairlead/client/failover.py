@@ -11,7 +11,7 @@ import grpc
 
 from fairlead.client.channels import Channels, dial, find_leader
 from fairlead.client.contexts import Context
-from fairlead.client.endpoints import list_candidates
+from fairlead.client.endpoints import list_candidates, list_takeover_candidates
 from fairlead.client.failures import NoController, unreachable
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.security.failover import check_health
@@ -39,7 +39,8 @@ class LeaderChannels:
     @property
     def can_fail_over(self) -> bool:
         """Whether the context has another address than the one in use."""
-        return not self.is_closed and list_candidates(self.context) != (self.current.address,)
+        addresses = (*list_candidates(self.context), *list_takeover_candidates(self.context))
+        return not self.is_closed and addresses != (self.current.address,)
 
     async def close(self) -> None:
         """Close all channels, which cancels their calls."""

@@ -100,7 +100,7 @@ class RenewedFile:
         stored = contexts.load(self._path)
         updated = apply_announcement(stored, announcement, connected)
         if stored.fleet_id == self._context.fleet_id and updated != stored:
-            keys = ("endpoint", "endpoints", "sso_endpoints")
+            keys = ("endpoint", "endpoints", "sso_endpoint", "sso_endpoints", "takeover_endpoints")
             changes = {key: getattr(updated, key) for key in keys if getattr(updated, key) != getattr(stored, key)}
             self._write(json.loads(read_text(self._path)) | changes)
 

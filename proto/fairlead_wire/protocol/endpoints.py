@@ -15,6 +15,10 @@ FORMER_METADATA = "fairlead-former-endpoints"
 """The trailing metadata key with the fleet listeners that a move has removed."""
 ENROLLMENT_METADATA = "fairlead-enrollment-endpoints"
 """The trailing metadata key with the current and former enrollment listeners."""
+HOLDERS_METADATA = "fairlead-takeover-endpoints"
+"""The trailing metadata key with the fleet listeners at which another controller can take over."""
+TAKEOVER_METADATA = "fairlead-took-over"
+"""The trailing metadata key that only a controller that took over sends. A recovery drill does not."""
 
 
 @dataclass(frozen=True)

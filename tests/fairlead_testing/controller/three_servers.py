@@ -10,6 +10,7 @@ from importlib.metadata import version
 from pathlib import Path
 
 from fairlead.client.clients import AsyncClient
+from fairlead.client.endpoints import pin_context
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_controller.process.serve import serve_until_stopped
 from fairlead_controller.process.takeover.restore import take_over
@@ -34,7 +35,7 @@ class ThreeServers:
 
     def connect(self, number: int) -> AsyncClient:
         endpoint = f"127.0.0.{number}:{self.first.config.fleet_port}"
-        return AsyncClient(replace(self.first.load_context(), endpoint=endpoint, endpoints=(), file=""))
+        return AsyncClient(replace(pin_context(self.first.load_context(), endpoint), file=""))
 
     async def read_fleet(self, number: int):
         async with self.connect(number) as client:

@@ -2,15 +2,20 @@
 
 import json
 from dataclasses import replace
+from pathlib import Path
 
 import grpc
 import pytest
 
+from fairlead.api.v1 import fleet_pb2
+from fairlead_cli import contexts
+from fairlead_cli.install.access import FleetAccess
 from fairlead_controller.api.actions import autoscaled_nodes, node_impact
 from fairlead_controller.api.actions.autoscaled_nodes import AutoscaledNodes
 from fairlead_controller.model.labels import AUTOSCALED_LABEL
 from fairlead_controller.model.node import Claim, NodeRole
 from fairlead_controller.plan.placement.vanished_nodes import GRACE_SECONDS
+from fairlead_controller.process.backup_restore import RestoreResult, mark_restored
 from fairlead_testing.controller.fake_agent import enroll
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.protocol.facts import Capability
@@ -60,6 +65,35 @@ def test_count_limits_only_the_current_nodes(beside, fairlead, join):
     join("c")
     [token] = json.loads(fairlead("token", "ls", "-o", "json").out)
     assert (token["pool"], token["joined"]) == ("batch", 2)
+
+
+def test_vanished_nodes_leave_room_up_to_twice_the_limit(beside, join):
+    for names in ("ab", "cd"):
+        for name in names:
+            join(name)
+        with pytest.raises(grpc.RpcError):
+            join("e")
+        beside.server.ahead += GRACE_SECONDS + 60
+    with pytest.raises(grpc.RpcError):
+        join("e")
+
+
+def test_restore_and_status_name_the_token_to_replace(beside, fairlead, join):
+    def list_warnings():
+        concerns = call_fleet(lambda client: client.fleet.ListConcerns, fleet_pb2.ListConcernsRequest()).concerns
+        return [concern for concern in concerns if token.id in str(concern)]
+
+    call_fleet = FleetAccess("", context=contexts.find()).call
+    [token] = beside.store(lambda stored: stored.tokens.all())
+    now = beside.server.clock.now()
+    fleet, revoked = beside.store(lambda stored: mark_restored(stored, Path("backup.db"), None, now))
+    output = " ".join(RestoreResult(fleet, None, revoked, True).describe_revoked_tokens())
+    assert "--cluster lab --pool batch --count 2 --ttl 365d" in output
+    assert list_warnings()
+
+    assert fairlead(*CREATE, "--ttl", "365d").code == 0
+    beside.server.ahead = 60
+    assert not list_warnings()
 
 
 @pytest.mark.parametrize("options", [("--ttl", "731d"), ("--approve",), ("--pool", "other")])

@@ -18,6 +18,7 @@ from fairlead_cli.credential_cache import replay_entry
 from fairlead_controller.api.access import RULES, ClusterScope
 from fairlead_controller.api.views import shared_cache
 from fairlead_testing.controller.cli_runner import SPEC
+from fairlead_testing.ports import reserve_port
 from fairlead_wire.errors import Denied, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import Role, build_csr, generate_key
@@ -299,3 +300,21 @@ def test_planner_plans_without_seeing_secrets_and_an_admin_applies_that_plan(bes
 def test_planner_can_call_no_method_that_changes_the_fleet_or_returns_secrets():
     rules = {method: rule for method, rule in RULES.items() if Role.PLANNER in rule.roles}
     assert [method for method, rule in rules.items() if rule.audited and rule.scope is not ClusterScope.SELF] == []
+
+
+def test_admin_credential_cannot_export_keys_or_configure_sso(tenants, create):
+    with Client(Path(create("ci", "--role admin"))) as client:
+        with pytest.raises(Denied):
+            client.clusters.export_cluster(name="clusters/lab")
+        with pytest.raises(Denied):
+            client.sso.set_sso_settings()
+
+
+def test_invitation_and_failed_login_name_the_port(fairlead, monkeypatch):
+    invited = fairlead("user", "invite", "ben")
+    secret, _, address = invited.out.strip().partition("@")
+    assert f"ports {address.rpartition(':')[2]} and" in " ".join(invited.err.split())
+
+    port = reserve_port()
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(f"{secret}@127.0.0.1:{port}".encode())))
+    assert f"open TCP port {port}" in " ".join(fairlead("login").err.split())

@@ -116,3 +116,4 @@ def test_groups_lose_their_role_in_a_deleted_tenant(beside, fairlead, log_in, sp
     spec.write_text(spec.read_text().replace("shop: {}, ", ""))
     assert fairlead("apply", "-f", str(spec), "--yes").code == 0
     assert beside.store(lambda stored: stored.sso_settings.get()).mappings == mappings[1:]
+    assert "sso-set" in fairlead("events", "-o", "json").out

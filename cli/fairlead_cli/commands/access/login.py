@@ -18,13 +18,13 @@ from fairlead_cli import contexts
 from fairlead_cli.browser import has_display
 from fairlead_cli.client import CALL_SECONDS
 from fairlead_cli.commands.access.context import summarize_context
-from fairlead_cli.commands.access.outside_address import choose_endpoint
+from fairlead_cli.commands.access.outside_address import choose_endpoint, explain_blocked_login
 from fairlead_cli.commands.access.sso_login import LoginOptions, log_in_again, log_in_at_address
 from fairlead_cli.commands.access.users import UserRole
 from fairlead_cli.framework.options import create_command_app, format_examples, get_global_options
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.framework.prompts import run_prompt
-from fairlead_wire.errors import Exists, Invalid, Missing, Refused
+from fairlead_wire.errors import Exists, Invalid, Missing, Refused, Unreachable
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
@@ -203,6 +203,8 @@ async def _accept_invitation(name: str, token: JoinToken, endpoint: str) -> cont
     """Verify the controller, redeem the invitation for a certificate, and return the new context."""
     try:
         address, ca_pem = await find_controller(endpoint.split(","), token.ca_digest)
+    except Unreachable as error:
+        raise explain_blocked_login(error, endpoint) from None
     except Refused:
         message = (
             f"The server at {endpoint} is not the controller that issued this invitation. The invitation was not "

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fairlead_cli.contexts import Context
+from fairlead_wire.errors import Unreachable
 from fairlead_wire.util.hosts import join_address, split_address
 
 _LOOPBACK_HOSTS = ("127.0.0.1", "localhost", "::1")
@@ -15,6 +16,17 @@ def add_own_route(login_text: str, context: Context) -> str:
     if host in _LOOPBACK_HOSTS or host in dict(listed):
         return login_text
     return f"{login_text},{join_address(host, listed[0][1])}"
+
+
+def explain_blocked_login(error: Unreachable, addresses: str) -> Unreachable:
+    """Return the error for a first login that reached none of the comma-separated enrollment listeners."""
+    port = split_address(addresses.split(",")[0])[1]
+    return Unreachable(
+        error.message,
+        f"Ask a fleet admin to check that the controller is running, and to open TCP port {port} for your IP address "
+        "in its firewall, such as ufw. You also need the controller's API port (7071 by default), and port 6443 for "
+        "kubectl. Then repeat the command.",
+    )
 
 
 def choose_endpoint(fleet_endpoint: str, login_endpoint: str, announced: tuple[str, ...]) -> str:

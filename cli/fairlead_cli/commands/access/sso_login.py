@@ -12,20 +12,28 @@ import grpc
 
 from fairlead.api.v1 import sso_pb2 as pb
 from fairlead.api.v1 import sso_pb2_grpc
-from fairlead.client.endpoints import Announcement, apply_announcement, read_announcement
+from fairlead.client.endpoints import (
+    Announcement,
+    apply_announcement,
+    list_takeover_candidates,
+    pin_context,
+    read_announcement,
+)
 from fairlead.client.failures import is_tls_rejection
 from fairlead_cli import browser
 from fairlead_cli.client import UNKNOWN_THERE
 from fairlead_cli.commands.access.loopback import listen_for_redirect
-from fairlead_cli.commands.access.outside_address import choose_endpoint
+from fairlead_cli.commands.access.outside_address import choose_endpoint, explain_blocked_login
 from fairlead_cli.contexts import Context
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import Denied, FairleadError, Overdue, Refused, Unreachable
+from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.protocol.grpc_status import from_rpc_error
+from fairlead_wire.protocol.takeover import find_takeover
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import Credentials, open_channel
-from fairlead_wire.security.failover import find_address
+from fairlead_wire.security.failover import find_address, try_addresses, wait_until_connected
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.security.sso import LoginAddress
 from fairlead_wire.security.tls_bootstrap import TIMEOUT_SECONDS, find_controller, parse_fleet_id
@@ -51,6 +59,8 @@ async def log_in_at_address(name: str, address: LoginAddress, options: LoginOpti
     """Verify the controller against the CA digest in a login address, log in, and return the new context."""
     try:
         endpoint, ca_pem = await find_controller(address.endpoint.split(","), address.ca_digest)
+    except Unreachable as error:
+        raise explain_blocked_login(error, address.endpoint) from None
     except Refused:
         raise Refused(
             f"The server at {address.endpoint} is not the controller of this login address, or the fleet's CA was "
@@ -63,9 +73,25 @@ async def log_in_at_address(name: str, address: LoginAddress, options: LoginOpti
 async def log_in_again(context: Context, options: LoginOptions) -> Context:
     """Log in to the controller of a context from an earlier login, and return the context with a new certificate."""
     trust = Credentials(context.fleet_id, context.authority.encode())
+    return await _log_in(context.name, await _find_login_endpoint(context, trust), trust, options)
+
+
+async def _find_login_endpoint(context: Context, trust: Credentials) -> str:
+    """Return the enrollment listener of the context's controller, or of a controller that took over."""
     addresses = tuple(dict.fromkeys((*context.sso_endpoints, context.sso_endpoint)))
-    endpoint = await find_address(addresses, lambda address: open_channel(address, trust), TIMEOUT_SECONDS)
-    return await _log_in(context.name, endpoint, trust, options)
+    holders = {pin_context(context, fleet).sso_endpoint: fleet for fleet in list_takeover_candidates(context)}
+    if not holders:
+        return await find_address(addresses, lambda address: open_channel(address, trust), TIMEOUT_SECONDS)
+
+    async def probe(address: str) -> None:
+        if address in addresses:
+            channel = await wait_until_connected(open_channel(address, trust))
+            await channel.close(None)
+        elif not await find_takeover([Endpoint(holders[address], address)], trust, 0):
+            raise Unreachable("No controller has taken over.")
+
+    candidates = tuple(dict.fromkeys((*addresses, *holders)))
+    return (await try_addresses(candidates, probe, timeout=TIMEOUT_SECONDS))[0]
 
 
 async def _log_in(name: str, endpoint: str, trust: Credentials, options: LoginOptions) -> Context:

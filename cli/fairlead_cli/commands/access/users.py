@@ -45,6 +45,7 @@ from fairlead_wire.display.formatting import format_local_time, format_time_ago,
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import write_private
+from fairlead_wire.util.hosts import split_address
 
 
 class UserRole(StrEnum):
@@ -61,6 +62,7 @@ class UserRole(StrEnum):
 
 Name = Annotated[str, typer.Argument(metavar="NAME", help="User name, as shown in events and the audit log.")]
 _ROLE_HELP = "Role to grant: viewer, planner, operator or admin. In a tenant: read-only, developer or admin."
+_DEFAULT_FLEET_PORT = 7071
 
 app = create_group_app("user", "Manage users and their roles (RBAC).")
 
@@ -97,22 +99,33 @@ def invite(
         name=f"people/{name}", role=granted_role, clusters=scope, ttl_seconds=parse_duration(ttl)
     )
 
-    async def create_invitation(client: Client) -> pb.InvitePersonResponse:
+    async def create_invitation(client: Client) -> tuple[pb.InvitePersonResponse, str]:
         response: pb.InvitePersonResponse = await client.call(client.people.InvitePerson, request)
         response.invitation = add_own_route(response.invitation, client.context)
-        return response
+        return response, _describe_ports(response.invitation, client.context)
 
-    response = run_with_client(context, create_invitation)
+    response, ports_note = run_with_client(context, create_invitation)
     for remark in response.notes:
         print_err(remark)
     if output is OutputFormat.TABLE:
         name = get_short_name(response.person.name)
         grant = f"the {granted_role} role for {_describe_scope(response.person)}"
         until = format_local_time(response.expire_time)
+        print_err(ports_note)
         print_err(
             f"This invitation grants {name} {grant}. The user must paste it into `fairlead login` before {until}:"
         )
     print_result(output, to_plain(response), lambda: response.invitation)
+
+
+def _describe_ports(invitation: str, own: contexts.Context) -> str:
+    """Return the ports that an invited user must reach. The inviter's machine may have firewall rules of its own."""
+    host, login_port = split_address(invitation.rpartition("@")[2].split(",")[0])
+    fleet_ports = (port for name, port in map(split_address, (own.endpoint, *own.endpoints)) if name == host)
+    return (
+        f"Firewalls, such as ufw, must allow the user to reach TCP ports {login_port} and "
+        f"{next(fleet_ports, _DEFAULT_FLEET_PORT)} of the controller, and port 6443 for kubectl."
+    )
 
 
 @app.command(
@@ -151,7 +164,12 @@ def create(
     own = contexts.find(get_global_options(context).context)
     if out != "-":
         _check_credential_file(Path(out), own)
-    response = run_with_client(context, lambda client: client.call(client.people.CreateCredential, request))
+
+    async def create_credential(client: Client) -> tuple[pb.CreateCredentialResponse, contexts.Context]:
+        response = await client.call(client.people.CreateCredential, request)
+        return response, client.context  # The response has updated the controller's addresses.
+
+    response, own = run_with_client(context, create_credential)
     name = get_short_name(response.person.name)
     credential = replace(
         own,
@@ -263,7 +281,7 @@ def revoke(
     response = run_with_client(context, lambda client: client.call(client.people.RevokePerson, request))
     canceled_note = f" Active API calls canceled: {response.ended_calls}." if response.ended_calls else ""
     print_result(output, to_plain(response), lambda: f"Revoked user {name}.{canceled_note}")
-    for remark in _list_revocation_notes(response, name, get_global_options(context).program):
+    for remark in (*response.notes, *_list_revocation_notes(response, name, get_global_options(context).program)):
         print_err(remark)
 
 

@@ -121,6 +121,7 @@ class TakeoverPlanner:
 
     def _query_fleet(self, context: contexts.Context) -> fleet_pb2.Fleet | None:
         request = fleet_pb2.GetFleetRequest()
+        context = replace(context, takeover_endpoints=())
         with suppress(FairleadError, TimeoutError):
             response: fleet_pb2.GetFleetResponse = replace(self.access, context=context).run(
                 lambda client: asyncio.wait_for(client.call(client.fleet.GetFleet, request), PROBE_SECONDS)
@@ -260,9 +261,12 @@ class TakeoverPlanner:
             plan.notes.insert(0, str(output))
         endpoint = self._read_fleet().fleet_endpoint
         plan.result |= {"controller": endpoint, "context": self.access.get_context().name, "lost_nodes": lost}
+        plan.notes.append(f"Contexts and CI credentials that can reach {endpoint} find the controller automatically.")
         if self.access.find_route(self.server) is Route.PUBLIC:
-            endpoint = self.access.get_context().endpoint
-        plan.notes.append(f'On other machines, set "endpoint" to "{endpoint}" in this fleet\'s context files.')
+            public = self.access.get_context().endpoint
+            plan.notes.append(
+                f"Users outside that network need a new invitation or credential, which has the address {public}."
+            )
         cluster = next(iter(recovery_files.list_clusters(self.access.get_context())), "")
         workstation.add_tunnel_note(plan, self.server, replace(self.access, cluster=cluster))
         if len(lost) > 1:

@@ -10,6 +10,7 @@ from fairlead_controller.api import mutations
 from fairlead_controller.api.access import CallContext, current_call
 from fairlead_controller.api.actions.cluster_lookup import read_cluster, require_active_cluster
 from fairlead_controller.api.actions.encryption_changes import apply_encryption_setting
+from fairlead_controller.api.actions.node_backup import wait_for_node_backup
 from fairlead_controller.api.actions.planning import Plan, check_plan_effects
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.assessment import find_current_operation, find_rolling_operation
@@ -43,6 +44,7 @@ class AcceptedChange:
     changed: bool = True
     superseded_ids: tuple[str, ...] = ()
     revoked_users: tuple[str, ...] = ()
+    deletes_tenants: bool = False
 
 
 @dataclass(frozen=True)
@@ -97,7 +99,9 @@ class ChangeAcceptor:
         apply_encryption_setting(repositories, cluster.name, self.clock, is_new=plan.previous is None)
         message = f"Accepted revision {cluster.revision} of cluster {cluster.name} ({_format_move_count(plan)})."
         event = mutations.record_event(repositories, at, "revision-accepted", message, cluster.name)
-        return self._start_operation(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event)
+        accepted = self._start_operation(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event)
+        previous_tenants = plan.previous.spec.spec.tenants if plan.previous else {}
+        return replace(accepted, deletes_tenants=not previous_tenants.keys() <= cluster.spec.spec.tenants.keys())
 
     def accept_deletion(self, repositories: Repositories, name: str, destroy_data: bool) -> AcceptedChange | None:
         """Mark a cluster as being deleted and return the operation, or None if the cluster does not exist.
@@ -120,7 +124,8 @@ class ChangeAcceptor:
         event = mutations.record_event(
             repositories, at, "deletion-accepted", f"Started deleting cluster {name} ({data_note}).", name
         )
-        return self._start_operation(repositories, name, OperationKind.DELETE, cluster.revision, event)
+        accepted = self._start_operation(repositories, name, OperationKind.DELETE, cluster.revision, event)
+        return replace(accepted, deletes_tenants=bool(cluster.spec.spec.tenants))
 
     def start_node_change(
         self, repositories: Repositories, cluster: Cluster, event: Event, successor: str = ""
@@ -245,6 +250,8 @@ async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> No
     for name in accepted.revoked_users:
         deps.authorizer.cancel_calls(name)
     deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
+    if accepted.deletes_tenants or accepted.revoked_users:
+        await wait_for_node_backup(deps)  # `status` reports a missing backup.
 
 
 def _check_base_revision(repositories: Repositories, plan: Plan) -> None:

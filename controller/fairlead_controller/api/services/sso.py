@@ -11,6 +11,7 @@ from fairlead.api.v1 import sso_pb2 as pb
 from fairlead.api.v1 import sso_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import current_call
+from fairlead_controller.api.actions.node_backup import wait_for_node_backup
 from fairlead_controller.api.actions.sso.logins import BROWSER_LOGIN_SECONDS, Completion, SsoLogins, Waiting
 from fairlead_controller.api.actions.sso.settings import check_with_provider, describe_mapping, parse_settings
 from fairlead_controller.api.actions.sso.users import log_out_all_users
@@ -71,6 +72,7 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
             return [] if keeps_sessions else log_out_all_users(repositories, now)
 
         names = await mutations.commit_change(self._deps, store_settings, self._disconnect)
+        notes += await wait_for_node_backup(self._deps)
         existing = await self._deps.store.read(lambda repositories: repositories.clusters.all())
         named = {name for mapping in settings.mappings if not mapping.tenant for name in mapping.clusters}
         unknown = named - {cluster.name for cluster in existing}
@@ -99,6 +101,7 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
             return log_out_all_users(repositories, now)
 
         names = await mutations.commit_change(self._deps, delete_settings, self._disconnect)
+        await wait_for_node_backup(self._deps)
         response.logged_out_users = len(names)
         return response
 
@@ -189,7 +192,8 @@ class SsoLoginService(sso_pb2_grpc.SsoLoginServiceServicer):
         completion = Completion(
             request.ticket, get_peer_address(context), request.code, role=request.role, tenant=request.tenant
         )
-        announce_endpoints(context, await self._deps.store.read(lambda repositories: repositories.fleets.get()))
+        fleet = await self._deps.store.read(lambda repositories: repositories.fleets.get())
+        announce_endpoints(context, fleet, self._deps.endpoints.holders)
         result = await self._logins.complete(completion, certify)
         return pb.FinishSsoLoginResponse(slow_down=result.slow_down) if isinstance(result, Waiting) else result
 

@@ -25,6 +25,7 @@ from fairlead_controller.api.actions.members import (
     require_name_for_credential,
     validate_grant,
 )
+from fairlead_controller.api.actions.node_backup import wait_for_node_backup
 from fairlead_controller.api.actions.sso.users import is_valid_sso_name
 from fairlead_controller.api.authorization import AUDIT_TOPIC
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -150,7 +151,9 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
                 )
             return response
 
-        return await mutations.commit_change(self._deps, issue_credential)
+        response = await mutations.commit_change(self._deps, issue_credential)
+        response.notes.extend(await wait_for_node_backup(self._deps))  # Only the database knows the creator.
+        return response
 
     async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
         """Return one page of users, sorted by name."""
@@ -200,7 +203,9 @@ class UserService(people_pb2_grpc.PeopleServiceServicer):
             credentials = (item.removeprefix(f"{USERS}/") for item in response.revoked_credentials)
             response.ended_calls = sum(map(self._deps.authorizer.cancel_calls, (name, *credentials)))
 
-        return await mutations.commit_change(self._deps, revoke_access, cancel_running_calls)
+        response = await mutations.commit_change(self._deps, revoke_access, cancel_running_calls)
+        response.notes.extend(await wait_for_node_backup(self._deps))
+        return response
 
     async def RenewCertificate(self, request: pb.RenewCertificateRequest, context: Any) -> pb.RenewCertificateResponse:
         """Issue a new certificate with the same permissions to the caller, unless its lifetime is fixed."""
@@ -260,7 +265,8 @@ class InvitationService(people_pb2_grpc.InvitationServiceServicer):
             return pb.AcceptInvitationResponse(certificate=chain.decode(), fleet_endpoint=endpoint)
 
         await self._deps.store.read(find_invited_user)
-        announce_endpoints(context, await self._deps.store.read(lambda repositories: repositories.fleets.get()))
+        fleet = await self._deps.store.read(lambda repositories: repositories.fleets.get())
+        announce_endpoints(context, fleet, self._deps.endpoints.holders)
         response = await self._deps.store.write(redeem_invitation)
         self._deps.feed.publish(AUDIT_TOPIC)
         return response

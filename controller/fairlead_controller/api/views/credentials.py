@@ -24,6 +24,7 @@ from fairlead_controller.pki.signing import read_expiry
 from fairlead_controller.plan.status.keys.credentials import (
     describe_session,
     list_kubeconfig_credentials,
+    list_pool_token_credentials,
     list_user_credentials,
 )
 from fairlead_controller.plan.status.keys.expiry import CA_WARNING_SECONDS
@@ -32,7 +33,7 @@ from fairlead_wire.security.identity import Role
 
 
 async def load_credentials(deps: ApiDependencies) -> list[Credential]:
-    """Return the fleet's credentials, except for agents and join tokens, which are numerous and short-lived."""
+    """Return the fleet's credentials, except for those of agents and short-lived join tokens, which are numerous."""
     now = deps.clock.now()
     stored = await deps.store.read(lambda repositories: [*_read_cas(repositories), *_read_users(repositories, now)])
     return [*(item for describe in deps.listener_credentials for item in describe()), *stored]
@@ -48,7 +49,7 @@ async def load_credential_messages(deps: ApiDependencies, state: ClusterState) -
     credentials += (
         Credential(Kind.JOIN_TOKEN, token.id, token.expires_at, user=token.creator)
         for token in await deps.store.read(lambda repositories: repositories.tokens.all())
-        if token.expires_at > now and not (token.revoked_at or token.is_used_up)
+        if token.expires_at > now and not (token.revoked_at or token.is_used_up or token.pool)
     )
     if caller.role is not Role.ADMIN or caller.clusters:
         credentials = [item for item in credentials if item.user == caller.name]
@@ -101,6 +102,8 @@ def _read_users(repositories: Repositories, now: float) -> Iterator[Credential]:
     cas = {name: read_rings(repositories, name).get(KeyName.CLUSTER) for name in {item.cluster for item in records}}
     valid = (item for item in records if item.get_state(cas[item.cluster], now) is KubeconfigState.VALID)
     yield from list_kubeconfig_credentials(valid, users)
+    tokens = (token for token in repositories.tokens.all() if token.pool and repositories.clusters.get(token.cluster))
+    yield from list_pool_token_credentials(tokens, now)
     yield from (describe_session(session) for session in repositories.web_sessions.all() if session.is_valid(now))
 
 

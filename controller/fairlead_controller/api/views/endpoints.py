@@ -19,7 +19,14 @@ from fairlead_controller.model.node_endpoints import (
     assess_offline_agent,
 )
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.protocol.endpoints import ENDPOINTS_METADATA, ENROLLMENT_METADATA, FORMER_METADATA
+from fairlead_wire.protocol.endpoints import (
+    ENDPOINTS_METADATA,
+    ENROLLMENT_METADATA,
+    FORMER_METADATA,
+    HOLDERS_METADATA,
+    TAKEOVER_METADATA,
+    Endpoint,
+)
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.util.hosts import join_address, split_address
 
@@ -35,20 +42,29 @@ class LiveEndpoints:
     registry: str = ""
 
 
-def announce_endpoints(context: Any, fleet: FleetRecord | None) -> None:
-    """Add the controller addresses to a call's trailing metadata, unless the fleet has only its original address."""
-    if fleet is None or not fleet.has_endpoint_list:
+def announce_endpoints(context: Any, fleet: FleetRecord | None, holders: Sequence[Endpoint]) -> None:
+    """Add the addresses at which a controller serves or can take over to a call's trailing metadata.
+
+    A fleet's original address is omitted while it is the only one.
+    """
+    if fleet is None:
         return
-    current = fleet.endpoints
-    with_former = fleet.known_endpoints
-    context.set_trailing_metadata(
-        (
-            *(context.trailing_metadata() or ()),
+    metadata = []
+    takeover_host = fleet.addresses.takeover_host
+    if takeover_host:
+        metadata.append((TAKEOVER_METADATA, "true"))
+    if others := [holder.fleet for holder in holders if holder.host != takeover_host]:
+        metadata.append((HOLDERS_METADATA, ",".join(others)))
+    if fleet.has_endpoint_list:
+        current = fleet.endpoints
+        with_former = fleet.known_endpoints
+        metadata += (
             (ENDPOINTS_METADATA, ",".join(endpoint.fleet for endpoint in current)),
             (FORMER_METADATA, ",".join(endpoint.fleet for endpoint in with_former[len(current) :])),
             (ENROLLMENT_METADATA, format_enrollment_addresses(fleet)),
         )
-    )
+    if metadata:
+        context.set_trailing_metadata((*(context.trailing_metadata() or ()), *metadata))
 
 
 def format_enrollment_addresses(fleet: FleetRecord) -> str:

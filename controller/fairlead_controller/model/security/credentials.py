@@ -51,6 +51,7 @@ class Credential:
     """The public facts about a certificate or token.
 
     `expires_at` is 0 if it is unknown. The warning starts `warning_seconds` before the expiry, and 0 disables it.
+    `pool` is the pool of an autoscaler's join token.
     """
 
     kind: CredentialKind
@@ -61,6 +62,7 @@ class Credential:
     user: str = ""
     cluster: str = ""
     is_superseded: bool = False
+    pool: str = ""
 
     def needs_warning(self, now: float) -> bool:
         """Return whether a user must act to keep the credential working."""

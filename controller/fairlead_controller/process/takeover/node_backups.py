@@ -319,13 +319,18 @@ def _write_last_seen(last_seen: Mapping[str, float], repositories: Repositories)
 
 
 def _read_fingerprint(repositories: Repositories) -> str:
-    """Return a digest of the state that a takeover must not lose. Every change by a user is in the audit log."""
+    """Return a digest of the state that a takeover must not lose. Every change by a user is in the audit log.
+
+    A call that waits for the backup has not logged its outcome yet, so the changes of such calls are listed too.
+    """
     state = (
         change_backups.read_fingerprint(repositories),
         repositories.fleets.get(),
         repositories.audit.get_chain_end().number,
         [(node.address, repositories.assignments.get_version(node.id).revision) for node in repositories.nodes.all()],
         repositories.snapshots.all(),
+        [(user.name, user.epoch, user.ends_at) for user in repositories.users.all()],
+        repositories.sso_settings.get(),
     )
     return compute_digest(repr(state).encode())
 

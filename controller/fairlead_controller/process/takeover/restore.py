@@ -69,9 +69,9 @@ async def take_over(
         write_state(data_dir, TakeoverState(holders, str(name), result.fleet.addresses.takeover_host))
     report(f"Restored fleet {result.fleet.id} from the backup of {name.time_text}.")
     report(f"The controller's address is now {result.fleet.fleet_endpoint}.")
-    report("Repeat any change that you made after that time, such as `fairlead user revoke`.")
-    if result.revoked:
-        report(f"Revoked {result.revoked} join token(s) that may have been used since the backup.")
+    report("Repeat any change that you made after that time.")
+    for line in result.describe_revoked_tokens():
+        report(line)
 
 
 def _read_local_node(agent_dir: Path) -> _LocalNode:

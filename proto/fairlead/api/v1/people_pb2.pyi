@@ -370,6 +370,7 @@ class RevokePersonResponse(_message.Message):
     VALID_KUBECONFIGS_FIELD_NUMBER: _builtins.int
     CREDENTIAL_TTL_SECONDS_FIELD_NUMBER: _builtins.int
     REVOKED_CREDENTIALS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     ended_calls: _builtins.int
     """The number of the user's open calls that were terminated."""
     credential_ttl_seconds: _builtins.int
@@ -392,6 +393,10 @@ class RevokePersonResponse(_message.Message):
     def revoked_credentials(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The resource names of the user's credentials that were revoked, in the format `people/NAME`."""
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Warnings, for example that no other server has a backup of the revocation yet."""
+
     def __init__(
         self,
         *,
@@ -401,10 +406,11 @@ class RevokePersonResponse(_message.Message):
         valid_kubeconfigs: _abc.Iterable[_kubeconfigs_pb2.IssuedKubeconfig] | None = ...,
         credential_ttl_seconds: _builtins.int = ...,
         revoked_credentials: _abc.Iterable[_builtins.str] | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["person", b"person"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_ttl_seconds", b"credential_ttl_seconds", "ended_calls", b"ended_calls", "person", b"person", "revoked_credentials", b"revoked_credentials", "revoked_tokens", b"revoked_tokens", "valid_kubeconfigs", b"valid_kubeconfigs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential_ttl_seconds", b"credential_ttl_seconds", "ended_calls", b"ended_calls", "notes", b"notes", "person", b"person", "revoked_credentials", b"revoked_credentials", "revoked_tokens", b"revoked_tokens", "valid_kubeconfigs", b"valid_kubeconfigs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.fleet import TokenRecord
 from fairlead_controller.model.security.credentials import (
     WARNING_SECONDS,
     Credential,
@@ -20,6 +21,8 @@ from fairlead_wire.security.sso import is_sso_name
 
 CREDENTIALS = "credentials"
 SHORT_SERIAL_LENGTH = 8
+ENDED_TOKEN_SECONDS = 7 * 86_400
+"""How long a pool's last token causes a warning after it stops working. The admin may have stopped the autoscaler."""
 _NEW_CONTEXT = (
     "`fairlead user create {user} --out FILE` with its role and scope, or `fairlead controller --host HOST admin-cert "
     "--name {user} --context-file FILE` with its `--role`"
@@ -52,6 +55,11 @@ _TEXTS = {
     Kind.DASHBOARD_SESSION: (
         "Dashboard session {name} of user {user}",
         "Sign in again with `fairlead web`, and run `fairlead web revoke {name}`.",
+    ),
+    Kind.JOIN_TOKEN: (
+        "Join token {name} for the autoscaler of pool {pool}",
+        "Run `fairlead token create --cluster {cluster} --pool {pool}` with its --count and --ttl, and put the new "
+        "join command into the autoscaler's user data.",
     ),
     Kind.REGISTRY_CA: ("The CA of registry {name}", "Run `fairlead registry set {name}` with a new --ca-file."),
     Kind.S3_CA: ("The CA of the S3 storage", "Run `fairlead backup set-s3` with a new --ca-file."),
@@ -105,6 +113,31 @@ def list_kubeconfig_credentials(records: Iterable[IssuedKubeconfig], users: Iter
         seen.add(identity)
 
 
+def list_pool_token_credentials(tokens: Iterable[TokenRecord], now: float) -> Iterator[Credential]:
+    """Yield the autoscalers' join tokens. A revocation, as by a takeover, counts as an expiry.
+
+    A token that works longer supersedes the others of its pool.
+    """
+    ends = {token: min(token.expires_at, token.revoked_at or token.expires_at) for token in tokens if token.pool}
+    seen = set()
+    for token, ends_at in sorted(ends.items(), key=lambda item: -item[1]):
+        is_superseded = (token.cluster, token.pool) in seen
+        seen.add((token.cluster, token.pool))
+        is_listed = now < ends_at if is_superseded else now < ends_at + ENDED_TOKEN_SECONDS
+        if is_listed:
+            warning = choose_warning_seconds(token.created_at, token.expires_at)
+            yield Credential(
+                Kind.JOIN_TOKEN,
+                token.id,
+                ends_at,
+                warning_seconds=ENDED_TOKEN_SECONDS if token.revoked_at else warning,
+                user=token.creator,
+                cluster=token.cluster,
+                is_superseded=is_superseded,
+                pool=token.pool,
+            )
+
+
 def describe_session(session: WebSession) -> Credential:
     """Return the credential of a metrics token or dashboard session."""
     kind = Kind.METRICS_TOKEN if session.kind is SessionKind.METRICS else Kind.DASHBOARD_SESSION
@@ -122,5 +155,7 @@ def check_credentials(facts: FleetFacts) -> Iterator[Concern]:
         if credential.kind in (Kind.CONTEXT, Kind.OLD_CONTEXT) and credential.renewer is Renewer.CLIENT:
             fix = _RENEW_CONTEXT
         verb = "expires" if credential.expires_at > now else "expired"
+        if credential.pool and credential.expires_at <= now:
+            verb = "was revoked or expired"
         reason = f"{subject.format_map(vars(credential))} {verb} at {format_utc_time(credential.expires_at)}."
         yield Concern((), CREDENTIALS, reason, cure=fix.format_map(vars(credential)), cluster=credential.cluster)
