@@ -75,6 +75,7 @@ class ThreeServers:
             machine_id=name,
             address=f"127.0.0.{number}",
             capabilities=CAPABILITIES,
+            keeps_addons=True,
         )
         async with self.connect(1) as client:
             agent.write_token((await client.tokens.create_token()).secret)
