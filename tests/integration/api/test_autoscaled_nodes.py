@@ -88,7 +88,8 @@ def test_restore_and_status_name_the_token_to_replace(beside, fairlead, join):
     now = beside.server.clock.now()
     fleet, revoked = beside.store(lambda stored: mark_restored(stored, Path("backup.db"), None, now))
     output = " ".join(RestoreResult(fleet, None, revoked, True).describe_revoked_tokens())
-    assert "--cluster lab --pool batch --count 2 --ttl 365d" in output
+    assert "--cluster lab --pool batch" in output
+    assert "--count 2 --ttl 365d" in output
     assert list_warnings()
 
     assert fairlead(*CREATE, "--ttl", "365d").code == 0
