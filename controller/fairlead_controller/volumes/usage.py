@@ -83,7 +83,8 @@ class VolumeUsageMonitor:
         member_ids = {node.id for node in access.members.values()}
         reports = {key: item for key, item in self._reports.get(cluster.name, {}).items() if key in member_ids}
         self._reports[cluster.name] = reports
-        limits = list_size_limits(cluster, listing.volumes)
+        nodes_with_volumes = {volume.node for volume in listing.volumes}
+        limits = list_size_limits(cluster, listing)
         awaits_volumes = may_limit_sizes(cluster)  # a new volume is unlimited until its node has reported it
         slots = asyncio.Semaphore(MAX_CONCURRENT_NODES)
 
@@ -93,7 +94,7 @@ class VolumeUsageMonitor:
             )
             previous = reports.get(node.id)
             if not previous or not previous.is_current(
-                request, awaits_volumes or node.name in limits, self._deps.clock.now()
+                request, awaits_volumes or node.name in nodes_with_volumes, self._deps.clock.now()
             ):
                 async with slots:
                     reports[node.id] = await self._query(node, request, previous.directories if previous else ())

@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.api.actions.export_cluster import _render_spec_files
-from fairlead_controller.model.backups.volumes import Volume
+from fairlead_controller.model.backups.volume_coverage import NoBackupReason, UnsupportedVolume
+from fairlead_controller.model.backups.volumes import Volume, VolumeInventory
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import ImpactKind
 from fairlead_controller.plan.impact import tenant_capacity
@@ -83,15 +84,44 @@ def test_only_new_tenants_get_the_default_limits():
     assert list_scratch_quotas(apply(limited, shop={})[0]) == {"shop": "40Gi"}
 
 
+def build_volume(namespace, capacity="1Ki"):
+    return Volume(f"{namespace}/data", "pvc-1", "lab-1", f"/volumes/pvc-1_{namespace}_data", capacity)
+
+
+def list_limits(cluster, *volumes):
+    """Return the size limits by the namespace in each directory's name."""
+    limits = list_size_limits(cluster, VolumeInventory(volumes))
+    assert limits.keys() <= {"lab-1"}
+    return {name.split("_")[1]: size for name, size in limits.get("lab-1", {}).items()}
+
+
 def test_only_the_local_volumes_of_new_tenants_get_a_size_limit():
-    namespaces = ("shop", "blog", "blog-staging", "default")
-    volumes = [Volume(f"{name}/data", name, "lab-1", f"/volumes/{name}", "1Ki") for name in namespaces]
-    volumes.append(Volume("blog/shared", "shared", "", "/mnt/shared/blog", "1Ki"))
-    assert list_size_limits(RELEASED, volumes) == {"lab-1": dict.fromkeys(namespaces, 0)}
+    volumes = [build_volume(name) for name in ("shop", "blog", "blog-staging")]
+    volumes.append(replace(build_volume("blog", "5Ki"), node=""))
+    assert list_limits(RELEASED, volumes[0]) == {"shop": 0}
     upgraded, _ = apply(RELEASED, shop={}, blog=STAGING)
-    assert list_size_limits(upgraded, volumes) == {
-        "lab-1": {"shop": 0, "blog": 1024, "blog-staging": 1024, "default": 0}
-    }
+    assert list_limits(upgraded, *volumes) == {"shop": 0, "blog": 1024, "blog-staging": 1024}
+
+
+def test_volumes_of_a_deleted_or_unknown_tenant_keep_their_limits():
+    assert not list_limits(build_cluster(), build_volume("shop"))
+
+
+def test_volume_that_an_admin_has_bound_outside_its_tenant_loses_its_limit():
+    volume = replace(build_volume("shop"), claim="default/data")
+    assert list_limits(build_cluster(tenants={"shop": {}}), volume) == {"shop": 0}
+
+
+@pytest.mark.parametrize("capacity", ["500m", "1e-3"])
+def test_request_below_one_byte_is_not_unlimited(capacity):
+    assert list_limits(build_cluster(tenants={"shop": {}}), build_volume("shop", capacity)) == {"shop": 1}
+
+
+def test_generic_ephemeral_volume_gets_a_size_limit():
+    ephemeral = UnsupportedVolume("shop/web-cache", "pvc-1", NoBackupReason.EPHEMERAL, "lab-1", "1Ki")
+    lost = UnsupportedVolume("shop/data", "pvc-2", NoBackupReason.LOST, "lab-1", "5Ki")
+    limits = list_size_limits(build_cluster(tenants={"shop": {}}), VolumeInventory(unsupported=(ephemeral, lost)))
+    assert limits == {"lab-1": {"pvc-1_shop_web-cache": 1024}}
 
 
 def test_plan_warns_once_when_existing_volumes_get_a_size_limit():

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import lru_cache
 from heapq import nlargest
 from posixpath import basename
 
-from fairlead_controller.model.backups.volumes import Volume, VolumeAction, VolumeInventory
+from fairlead_controller.model.backups.volume_coverage import NoBackupReason
+from fairlead_controller.model.backups.volumes import VolumeAction, VolumeInventory
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.volume_usage import UsageState, VolumeDirectory, VolumeUsage
 from fairlead_controller.plan.desired.addons.tenant_limits import enforces_volume_sizes
@@ -36,20 +37,36 @@ def select_largest(usage: Mapping[str, Sequence[VolumeUsage]], state: UsageState
     return nlargest(count, matching, key=lambda item: item.directory.used_bytes)
 
 
-def list_size_limits(cluster: Cluster, volumes: Sequence[Volume]) -> dict[str, dict[str, int]]:
-    """Return the limit in bytes of each local volume, by node name and directory name. 0 is unlimited."""
+def list_size_limits(cluster: Cluster, inventory: VolumeInventory) -> dict[str, dict[str, int]]:
+    """Return the limits of the local volumes in bytes, by node name and directory name. 0 removes a limit.
+
+    A directory without an entry keeps its limit. The pods of a deleted tenant keep running, and a restored database
+    may not know a tenant.
+    """
     spec = cluster.spec.spec
-    limited = {
-        namespace
+    is_limited = {
+        namespace: enforces_volume_sizes(spec.tenants[tenant], cluster.edition)
         for namespace, tenant in spec.tenant_namespaces.items()
-        if enforces_volume_sizes(spec.tenants[tenant], cluster.edition)
     }
     limits: dict[str, dict[str, int]] = {}
-    for volume in volumes:
-        if volume.node:
-            size = _parse_capacity(volume.capacity) if volume.namespace in limited else 0
-            limits.setdefault(volume.node, {})[basename(volume.path)] = max(size, 0)
+    for node, directory, claim, capacity in _list_local_claims(inventory):
+        namespace = claim.partition("/")[0]
+        has_changed_namespace = f"_{namespace}_" not in directory
+        if namespace in is_limited or has_changed_namespace:
+            # A request such as 500m is below one byte.
+            size = max(_parse_capacity(capacity), 1) if is_limited.get(namespace) else 0
+            limits.setdefault(node, {})[directory] = size
     return limits
+
+
+def _list_local_claims(inventory: VolumeInventory) -> Iterator[tuple[str, str, str, str]]:
+    """Yield the node, directory name, claim and requested size of each local volume, including the ephemeral ones."""
+    for volume in inventory.volumes:
+        if volume.node:
+            yield volume.node, basename(volume.path), volume.claim, volume.capacity
+    for item in inventory.unsupported:
+        if item.node and item.reason is NoBackupReason.EPHEMERAL:
+            yield item.node, f"{item.name}_{item.claim.replace('/', '_')}", item.claim, item.capacity
 
 
 def may_limit_sizes(cluster: Cluster) -> bool:
