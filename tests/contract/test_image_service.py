@@ -365,17 +365,29 @@ def test_tenant_copy_does_not_block_the_public_image(node, start_registry, cache
     assert_pulls_from(node, upstream.reference, upstream)
 
 
-def test_tenant_image_cannot_run_from_the_cache_after_its_deletion(node, cache_private_image):
+@pytest.mark.parametrize("listed", ["", "docker.io/library/other:1", f"{PRIVATE}:1"])
+def test_tenant_image_on_the_node_runs_if_the_fleet_does_not_list_it(node, cache_private_image, listed):
+    """A restored controller does not know the images and platforms that were pushed after its backup."""
     fleet = cache_private_image(build_layer(PRIVATE_LAYER_TRAILER))
-    names = (f"{PRIVATE}:1", f"{PRIVATE}@{fleet.digest}", f"{fleet.address}/{PRIVATE}@{fleet.digest}")
+    names = (f"{PRIVATE}:1", f"{PRIVATE}@{fleet.digest}")
     for name in names:
         assert_pulls_from(node, name, fleet)
-    node.set_sources(ImageSources())  # The fleet's images are unknown.
-    assert node.call("ImageStatus", f"{PRIVATE}:1") != b""
-    node.set_sources(ImageSources((fleet.address,), {"docker.io/library/other:1": FleetImage("", "")}))
+    node.set_sources(ImageSources((UNREACHABLE,), {listed: FleetImage("", "")} if listed else {}))
     for name in names:
+        assert fleet.image_id.encode() in node.call("ImageStatus", name)
+        assert_pulls_from(node, name, fleet)  # `imagePullPolicy: Always`
+        assert node.pull(name) != fleet.image_id  # The kubelet would require the recorded name.
+    for name in (f"lab.fairlead.internal/blog/web@{fleet.digest}", f"{fleet.address}/{PRIVATE}@{fleet.digest}"):
         assert_is_refused(node, name)
-    assert node.call("ImageStatus", fleet.image_id) != b""  # for running containers and garbage collection
+
+
+def test_pinned_tenant_image_still_runs_after_a_push_to_its_tag(node, cache_private_image):
+    old = cache_private_image(build_layer(PRIVATE_LAYER_TRAILER))
+    pinned = f"{PRIVATE}:1@{old.digest}"
+    assert_pulls_from(node, pinned, old)
+    new = cache_private_image(build_layer(PRIVATE_LAYER_TRAILER))
+    assert_pulls_from(node, pinned, old)
+    assert_pulls_from(node, f"{PRIVATE}:1", new)
 
 
 def test_failed_pull_reports_the_error_of_every_source(node, start_registry):

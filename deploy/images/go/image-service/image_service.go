@@ -103,15 +103,12 @@ func (s imageService) status(ctx context.Context, request []byte) reply {
 	return response
 }
 
-// checkAccess returns an error unless pods may run an image under a name. The admission policy limits who can use a
-// tenant's name, so private layers can run only under a name that the fleet still lists for them.
+// checkAccess returns an error unless pods may run an image under a name. Private layers require a tenant's name, or
+// a name that the fleet lists for them. A tenant's name does not depend on that list, which a restore can shorten: the
+// admission policy limits who can use the name, and no other registry can provide it.
 func (s imageService) checkAccess(ctx context.Context, image reference.Named, id string, sources pullSources) error {
-	isFleetUnknown := len(sources.FleetImages) == 0
-	if sources.hasImage(image, id) || (isFleetUnknown && isTenantImage(image.Name())) {
+	if isTenantImage(image.Name()) || sources.hasImage(image, id) {
 		return nil
-	}
-	if isTenantImage(image.Name()) {
-		return errPushedImage
 	}
 	isPrivate, err := s.private.areUsedBy(ctx, id)
 	if isPrivate {

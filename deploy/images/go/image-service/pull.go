@@ -36,6 +36,12 @@ func (s imageService) pull(ctx context.Context, request []byte) reply {
 		return replyWithError(fmt.Errorf("cannot read %s: %w", pullSourcesFile, err))
 	}
 	wanted, _ := sources.findFleetImage(image)
+	if wanted.ID == "" && isTenantImage(image.Name()) {
+		// A restored controller may not know the image. With `imagePullPolicy: Always`, each restart is a pull.
+		if wanted.ID, err = s.docker.containerd.findID(ctx, image.String()); err != nil {
+			return replyWithError(err)
+		}
+	}
 	id := wanted.ID
 	if !s.tagLocalImage(ctx, image.String(), wanted) {
 		response := s.download(ctx, request, image, sources)
@@ -59,7 +65,7 @@ func (s imageService) pull(ctx context.Context, request []byte) reply {
 	if err := s.docker.recordPull(ctx, image.String(), id, pulled.Digest); err != nil {
 		return replyWithError(err)
 	}
-	if isInFleet {
+	if isInFleet || isTenantImage(image.Name()) {
 		// The kubelet records a pull under the returned reference. If ImageStatus later returns the same text, the
 		// kubelet requires the recorded name and credentials (MustAttemptImagePull), so any pod could lock add-ons out
 		// of their images. The fleet's images need no credentials, and containerd accepts an ID without its prefix.
