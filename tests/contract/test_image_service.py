@@ -23,7 +23,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from fairlead_agent.images.sources import ExternalRegistry, FleetImage, ImageSources
+from fairlead.agent.v1 import images_pb2
+from fairlead_agent.images.sources import ExternalRegistry, FleetImage, ImageSources, parse_image_sources
 from fairlead_agent.pod_runtime.pull_sources import build_pull_sources
 from fairlead_agent.pod_runtime.settings import DockerSettings
 from fairlead_agent.runtime.port import Login
@@ -379,6 +380,14 @@ def test_tenant_image_on_the_node_runs_if_the_fleet_does_not_list_it(node, cache
         assert node.pull(name) != fleet.image_id  # The kubelet would require the recorded name.
     for name in (f"lab.fairlead.internal/blog/web@{fleet.digest}", f"{fleet.address}/{PRIVATE}@{fleet.digest}"):
         assert_is_refused(node, name)
+
+
+def test_deleted_tenant_tag_cannot_run_from_the_cache(node, cache_private_image):
+    fleet = cache_private_image(build_layer(PRIVATE_LAYER_TRAILER))
+    deleted = images_pb2.FleetImage(reference=f"{PRIVATE}:1", is_deleted=True)
+    node.set_sources(parse_image_sources(images_pb2.ImageSources(unavailable_images=[deleted])))
+    assert_is_refused(node, f"{PRIVATE}:1")
+    assert node.call("ImageStatus", fleet.image_id) != b""  # for running containers and garbage collection
 
 
 def test_pinned_tenant_image_still_runs_after_a_push_to_its_tag(node, cache_private_image):

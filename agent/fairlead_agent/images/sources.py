@@ -32,12 +32,13 @@ class FleetImage:
     """An image in the fleet's registry.
 
     `digest` is the manifest digest, by which it is pulled. `image_id` is the digest of its configuration.
-    `is_public` is set for a bundle's copy of a public image.
+    `is_public` is set for a bundle's copy of a public image. `is_deleted` is set for a tenant's deleted tag.
     """
 
     digest: str
     image_id: str
     is_public: bool = False
+    is_deleted: bool = False
 
     def matches_id(self, docker_id: str) -> bool:
         """Return whether a Docker image ID refers to this image.
@@ -213,7 +214,7 @@ def parse_image_sources(message: images_pb2.ImageSources) -> ImageSources:
 
 def _parse_image(message: images_pb2.FleetImage) -> FleetImage:
     if not _is_valid_image(message):
-        return FleetImage("", "", message.is_public)
+        return FleetImage("", "", message.is_public, message.is_deleted)
     return FleetImage(message.digest, message.image_id, message.is_public)
 
 

@@ -13,6 +13,11 @@ from fairlead_controller.model.fleet_image import FleetImage, ImageInventory
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.plan import catalog
 from fairlead_controller.wiring.ports import FleetImages
+from fairlead_wire.images.build_tags import has_build_tag
+from fairlead_wire.images.tenant_names import is_tenant_image
+
+MAX_DELETED_TAGS = 1000
+"""Every node receives the list after each push."""
 
 
 def build_image_sources(
@@ -37,7 +42,18 @@ def build_image_sources(
         served = images.inventory.select_platform(platform)
     message.images.extend(_build_image(reference, image) for reference, image in served.items())
     message.unavailable_images.extend(_list_unavailable_images(images.expected, served, platform))
+    message.unavailable_images.extend(_list_deleted_tenant_tags(images))
     return message
+
+
+def _list_deleted_tenant_tags(images: FleetImages) -> list[images_pb2.FleetImage]:
+    """Return the tags that must not run from a node's cache, where a new tenant with the same name could guess them."""
+    deleted = [
+        reference
+        for reference in images.list_deleted_tags()
+        if is_tenant_image(reference) and not has_build_tag(reference) and reference not in images.expected.tags
+    ]
+    return [images_pb2.FleetImage(reference=reference, is_deleted=True) for reference in deleted[-MAX_DELETED_TAGS:]]
 
 
 def _list_unavailable_images(

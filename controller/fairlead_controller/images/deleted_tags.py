@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from fairlead_wire.images.layout import StorageLayout
+from fairlead_wire.images.layout import MANIFESTS, StorageLayout
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
 MAX_TAGS = 10_000
-"""An entry is needed only until the next backup."""
+"""An entry is needed until the next backup, and while nodes have a tenant's deleted image in their cache."""
 
 
 class DeletedTags:
@@ -22,6 +22,10 @@ class DeletedTags:
 
     def __contains__(self, tag_dir: Path) -> bool:
         return self._get_name(tag_dir) in self._names
+
+    def list_references(self) -> list[str]:
+        """Return "REPOSITORY:TAG" for each deleted tag, oldest first."""
+        return [name.replace(f"/{MANIFESTS}/tags/", ":") for name in self._names]
 
     def load(self) -> None:
         """Read the stored list. Raises `OSError`."""

@@ -176,6 +176,9 @@ class StoredImages:
     def get_platform_images(self, reference: str) -> PlatformImages:
         return self._inventory.get_platform_images(reference)
 
+    def list_deleted_tags(self) -> Sequence[str]:
+        return self.deleted_tags.list_references()
+
     def on_change(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)
 

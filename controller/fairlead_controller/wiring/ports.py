@@ -281,6 +281,10 @@ class FleetImages(Protocol):
         """Return the digests of the blobs that are not stored. Raises `Invalid` for a malformed digest."""
         ...
 
+    def list_deleted_tags(self) -> Sequence[str]:
+        """Return "REPOSITORY:TAG" for the tags that were most recently deleted on purpose, oldest first."""
+        ...
+
     def read_blob(self, digest: str, chunk_bytes: int, offset: int = 0) -> AsyncGenerator[bytes]:
         """Yield a stored blob in chunks from `offset`, without verifying it. Raises `FairleadError`."""
         ...

@@ -44,6 +44,9 @@ class FakeFleetImages:
     def get_platform_images(self, reference: str) -> PlatformImages:
         return self.inventory.get_platform_images(reference)
 
+    def list_deleted_tags(self) -> Sequence[str]:
+        return ()
+
     def on_change(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)
 

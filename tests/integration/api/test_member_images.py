@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import io
 import json
 import os
@@ -414,6 +415,22 @@ def test_each_layer_gets_one_trailer(tmp_path: Path, trailer: bytes) -> None:
     assert [b"".join(layer.read_chunks()) for layer in image.layers] == [expected] * 2
     rootfs = {"diff_ids": [compute_digest(expected)] * 2}
     assert json.loads(image.config.path.read_bytes()) == {"os": "linux", "rootfs": rootfs}
+
+
+def unpack_image_with_layer(directory: Path, layer: bytes) -> archive.Image:
+    config = archive.add_blob(directory, b'{"rootfs": {}}')
+    archive.write_archive([archive.Image(config, (archive.add_blob(directory, layer),), ())], directory / "saved.tar")
+    return archive.unpack_images(directory / "saved.tar", directory)[0]
+
+
+def test_gzip_layer_is_marked_after_its_decompression(tmp_path: Path) -> None:
+    image = mark_layers_private(unpack_image_with_layer(tmp_path, gzip.compress(b"files")), tmp_path)
+    assert image.layers[0].path.read_bytes() == b"files" + PRIVATE_LAYER_TRAILER
+
+
+def test_zstd_layer_is_refused_before_the_upload(tmp_path: Path) -> None:
+    with pytest.raises(Invalid):
+        mark_layers_private(unpack_image_with_layer(tmp_path, archive.ZSTD_MAGIC), tmp_path)
 
 
 def test_push_needs_no_writable_home(

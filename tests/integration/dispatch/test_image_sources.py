@@ -205,6 +205,7 @@ def test_node_learns_the_images_that_it_cannot_pull(registry: str) -> None:
     stored = {ETCD.reference: {AMD64: ETCD}, foreign.reference: {ARM64: foreign}}
     expected = ImageInventory(stored | {API.reference: {AMD64: API}})
     fleet = SimpleNamespace(registry=registry, inventory=ImageInventory(stored), expected=expected, recovering=())
+    fleet.list_deleted_tags = lambda: ()
     images = build_image_sources(fleet, AMD64, ()).unavailable_images
     ids = {image.reference: image.image_id for image in images if not has_build_tag(image.reference)}
     unserved = {} if registry else {ETCD.reference: ETCD.image_id}

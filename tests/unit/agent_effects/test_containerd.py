@@ -81,9 +81,9 @@ async def test_image_service_learns_all_images_of_the_fleet(host):
     host.sources.update_sources(images_pb2.ImageSources(images=served, unavailable_images=unavailable))
     await host.hooks.prepare(TASK)
     assert json.loads(read_sources(host))["fleet_images"] == {
-        "a.test/bundled:1": digests | {"is_public": True},
-        "a.test/lost:1": digests | {"is_public": False},
-        "a.test/arm:1": {"digest": "", "image_id": "", "is_public": False},
+        "a.test/bundled:1": digests | {"is_public": True, "is_deleted": False},
+        "a.test/lost:1": digests | {"is_public": False, "is_deleted": False},
+        "a.test/arm:1": {"digest": "", "image_id": "", "is_public": False, "is_deleted": False},
     }
 
 

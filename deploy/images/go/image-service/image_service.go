@@ -107,6 +107,9 @@ func (s imageService) status(ctx context.Context, request []byte) reply {
 // a name that the fleet lists for them. A tenant's name does not depend on that list, which a restore can shorten: the
 // admission policy limits who can use the name, and no other registry can provide it.
 func (s imageService) checkAccess(ctx context.Context, image reference.Named, id string, sources pullSources) error {
+	if sources.FleetImages[image.String()].IsDeleted {
+		return errPushedImage
+	}
 	if isTenantImage(image.Name()) || sources.hasImage(image, id) {
 		return nil
 	}

@@ -30,11 +30,12 @@ type pullSources struct {
 	Mirrors         map[string][]mirror   `json:"mirrors"`      // by registry
 }
 
-// fleetImage has no digest and no ID if the fleet has the image only for other platforms.
+// fleetImage has no digest and no ID if the image was deleted, or exists only for other platforms.
 type fleetImage struct {
 	Digest     string
 	ID         string   `json:"image_id"`
-	IsPublic   bool     `json:"is_public"` // a bundle's copy of a public image
+	IsPublic   bool     `json:"is_public"`  // a bundle's copy of a public image
+	IsDeleted  bool     `json:"is_deleted"` // a tenant's tag that was deleted on purpose
 	Registries []string // replaces FleetRegistries, if set
 }
 

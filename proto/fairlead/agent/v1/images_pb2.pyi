@@ -30,6 +30,7 @@ class FleetImage(_message.Message):
     DIGEST_FIELD_NUMBER: _builtins.int
     IMAGE_ID_FIELD_NUMBER: _builtins.int
     IS_PUBLIC_FIELD_NUMBER: _builtins.int
+    IS_DELETED_FIELD_NUMBER: _builtins.int
     reference: _builtins.str
     """The fully qualified reference of the image on nodes, such as `registry.k8s.io/etcd:3.7.3-0`."""
     digest: _builtins.str
@@ -38,6 +39,8 @@ class FleetImage(_message.Message):
     """The image ID, which is the digest of the image configuration, in the format `sha256:HEX`."""
     is_public: _builtins.bool
     """Whether bundles use this reference for a copy of a public image. If false, pods accept only the fleet's image."""
+    is_deleted: _builtins.bool
+    """Whether this is a tenant's tag that was deleted on purpose. Pods cannot use a node's cached copy of such a tag."""
     def __init__(
         self,
         *,
@@ -45,10 +48,11 @@ class FleetImage(_message.Message):
         digest: _builtins.str = ...,
         image_id: _builtins.str = ...,
         is_public: _builtins.bool = ...,
+        is_deleted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image_id", b"image_id", "is_public", b"is_public", "reference", b"reference"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image_id", b"image_id", "is_deleted", b"is_deleted", "is_public", b"is_public", "reference", b"reference"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -181,7 +185,7 @@ class ImageSources(_message.Message):
     @_builtins.property
     def unavailable_images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
         """The fleet's images that the node cannot pull now, because they are lost or the registry is not running. An image
-        that exists only for other platforms has no digest and no ID.
+        that was deleted, or exists only for other platforms, has no digest and no ID.
         """
 
     def __init__(
