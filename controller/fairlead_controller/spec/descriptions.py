@@ -1,4 +1,4 @@
-"""The description of each spec key for editors and the spec reference, grouped by its class in `model.cluster_spec`."""
+"""The description of each spec key for editors and the spec reference, grouped by its class in `model`."""
 
 from __future__ import annotations
 
@@ -450,14 +450,21 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "scratch": (
             "Ephemeral storage quota: the maximum sum of the pods' `ephemeral-storage` limits, or `unlimited`. A "
             "container's default limit is 1Gi. If omitted, the quota is 2Gi times `pods`, but a tenant that has no "
-            "quota stays unlimited."
+            "quota yet stays unlimited."
         ),
         "maxObjectSize": (
             "Maximum size of the data in each Secret and ConfigMap, from `10Ki` to `999Ki`, or `unlimited` for "
-            "Kubernetes' limit of 1Mi. If omitted, it is 256Ki, but a tenant that has no limit stays unlimited."
+            "Kubernetes' limit of 1Mi. If omitted, it is 256Ki, but a tenant that has no limit stays unlimited. "
+            "Any size also limits each pod's labels to 8 KiB."
         ),
         "priorityClasses": "PriorityClasses that the tenant's pods can use, in addition to a `globalDefault` class, "
         "or `unlimited`.",
+        "volumeSizes": (
+            "`enforced` limits each local volume to the size of its PersistentVolumeClaim, on ext4 or XFS with project "
+            "quotas and Linux 5.14. `unlimited` only reports larger volumes. If omitted, it is `enforced`, but a "
+            "tenant that has no limit stays unlimited. Without `userNamespaces`, a pod can move its files to another "
+            "project and exceed the limit."
+        ),
         "userNamespaces": (
             "Whether new pods run in user namespaces (`hostUsers: false`). Requires containerd and Linux 6.3 on all "
             "nodes. Such pods cannot mount NFS volumes."

@@ -10,11 +10,12 @@ from collections.abc import Iterator
 from pydantic.alias_generators import to_camel
 
 from fairlead_controller.model.addons import INGRESS, NETWORK_POLICIES, RESERVES, get_enabled_addons
-from fairlead_controller.model.cluster_spec import UNLIMITED, Addon, ClusterSpec, Security
+from fairlead_controller.model.cluster_spec import Addon, ClusterSpec, Security
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.settings import SecuritySettings, resolve_security
+from fairlead_controller.model.tenant_spec import UNLIMITED
 from fairlead_controller.plan.desired.addons.tenant_rules import find_tenants_without_tls_secrets
 from fairlead_controller.plan.desired.node_firewall import has_node_firewall
 from fairlead_controller.plan.formatting import join_names
@@ -25,6 +26,7 @@ _NEW_TENANT_LIMITS = {
     "scratch": ("ephemeral storage", "a size such as 40Gi"),
     "max_object_size": ("the size of Secrets and ConfigMaps", "a size such as 256Ki"),
     "priority_classes": ("pod priorities", "a list such as [batch]"),
+    "volume_sizes": ("the data in each local volume", "`enforced`"),
 }
 
 
@@ -107,7 +109,7 @@ def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
         return notes
     if deleted := sorted(old.spec.spec.tenants.keys() - new.spec.spec.tenants.keys()):
         notes.append(
-            "The members, credentials and group roles of these tenants are revoked, and an undo does not restore "
+            "The members, credentials and SSO group roles of these tenants are revoked, and an undo does not restore "
             f"them: {join_names(deleted)}."
         )
     remaining = sorted(
