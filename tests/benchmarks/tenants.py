@@ -85,7 +85,7 @@ def _measure_usage_error(fleet: Soak) -> float:
     """Return the relative error of the usage of a busy loop, which its CPU limit throttles."""
 
     def read_total() -> dict:
-        return fleet.user.json("fairlead tenant usage noisy")["usages"][0]["total"]
+        return fleet.user.json("fairlead tenant usage noisy")[0]
 
     def wait_for_samples(start: dict, seconds: float) -> dict:
         def find_total() -> dict | None:
@@ -97,7 +97,7 @@ def _measure_usage_error(fleet: Soak) -> float:
     resources = {"resources": {"limits": {"cpu": LOAD_CORES}}}
     apply_as_tenant(fleet, "noisy", build_pod("load", script="while :; do :; done", container=resources))
     fleet.kubectl("wait pod/load -n noisy --for=condition=Ready --timeout=5m")
-    fleet.wait_for("the tenant is sampled", lambda: fleet.user.json("fairlead tenant usage noisy")["usages"])
+    fleet.wait_for("the tenant is sampled", lambda: fleet.user.json("fairlead tenant usage noisy"))
     first = wait_for_samples(read_total(), 100)  # metrics-server's first values include the pod's start
     last = wait_for_samples(first, LOAD_SECONDS)
     fleet.kubectl("delete pod/load -n noisy")
