@@ -53,5 +53,6 @@ class VolumeUsage:
 
     @property
     def is_over_capacity(self) -> bool:
-        """Whether the volume uses more space than its claim requests."""
-        return 0 < self.requested_bytes < self.directory.used_bytes
+        """Whether the volume uses more space than its claim requests, or 90 % of a size that it cannot exceed."""
+        share = 0.9 if self.directory.is_limited else 1
+        return 0 < self.requested_bytes * share < self.directory.used_bytes

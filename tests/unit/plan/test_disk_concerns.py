@@ -143,6 +143,12 @@ def test_volume_is_compared_with_its_request(capacity, is_over):
     assert bool(check((), build_inventory([directory], [bind(directory, capacity)]))) is is_over
 
 
+@pytest.mark.parametrize(("capacity", "is_reported"), [("1Gi", True), ("1100Mi", True), ("2Gi", False)])
+def test_limited_volume_is_reported_before_it_is_full(capacity, is_reported):
+    directory = replace(build_directory("db"), is_limited=True)
+    assert bool(check((), build_inventory([directory], [bind(directory, capacity)]))) is is_reported
+
+
 DIRECTORY = build_directory("db")
 RESTORE = VolumeOperation("id", "prod", VolumeAction.RESTORE, VolumePhase.BIND, bind(DIRECTORY), "web-1")
 FINISHED = replace(RESTORE, phase=VolumePhase.SUCCEEDED)

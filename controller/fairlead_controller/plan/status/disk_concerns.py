@@ -80,7 +80,7 @@ def check_disks(facts: NodeFacts) -> Iterator[Concern]:
 
 
 def check_volume_sizes(facts: NodeFacts) -> Iterator[Concern]:
-    """Warn about local volumes that use more space than their PersistentVolumeClaims (PVCs) request."""
+    """Warn about local volumes that exceed the size of their PersistentVolumeClaims, or nearly fill an enforced size."""
     if volumes := [item for item in facts.volumes if item.is_over_capacity]:
         effects = (
             "Writes fail where the size is enforced."
@@ -91,7 +91,7 @@ def check_volume_sizes(facts: NodeFacts) -> Iterator[Concern]:
         yield Concern(
             (facts.node.name,),
             DISK,
-            f"Volumes on {facts.node.name} use more space than their PVCs request.",
+            f"Volumes on {facts.node.name} exceed or nearly fill the size of their PVCs.",
             f"Over capacity: {_format_volumes(volumes)}. {' '.join(dict.fromkeys(effects))}",
             "Delete unneeded data, or copy the data to larger PVCs. Run `fairlead volume ls` to see all sizes.",
         )
