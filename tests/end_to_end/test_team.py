@@ -222,8 +222,7 @@ def test_pod_gets_a_user_namespace_and_a_bandwidth_limit(fleet, bob):
     fleet.user.run(APPLY)
     node = LAB.nodes[1]
     # A user namespace can mount /proc only if the server has a complete one, but a lab server hides parts of /proc.
-    run_on_server(node, "mkdir -p /var/lib/kubelet/proc && mount -t proc -o ro proc /var/lib/kubelet/proc")
-    run_on_server(node, "mount -o remount,bind,rw /var/lib/kubelet/proc")
+    run_on_server(node, "mkdir -p /var/lib/kubelet/proc && mount -t proc proc /var/lib/kubelet/proc")
     (bob.user.home / "pod.json").write_text(json.dumps(build_pod("limited", node)))
     bob.run("kubectl apply -f pod.json && kubectl wait pod/limited --for=condition=Ready --timeout=3m")
     assert bob.run("kubectl exec limited -- cat /proc/self/uid_map").split()[1] != "0"

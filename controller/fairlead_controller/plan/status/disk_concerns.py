@@ -80,7 +80,7 @@ def check_disks(facts: NodeFacts) -> Iterator[Concern]:
 
 
 def check_volume_sizes(facts: NodeFacts) -> Iterator[Concern]:
-    """Warn about local volumes that exceed the size of their PersistentVolumeClaims, or nearly fill an enforced size."""
+    """Warn about local volumes that exceed the size that their PVCs request, or nearly fill an enforced size."""
     if volumes := [item for item in facts.volumes if item.is_over_capacity]:
         effects = (
             "Writes fail where the size is enforced."
