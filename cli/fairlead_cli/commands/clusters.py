@@ -199,7 +199,10 @@ def delete(
     retry_command = format_command(context)
     request = clusters_pb2.DeleteClusterRequest(name=cluster.name, destroy_data=destroy_data)
     with handle_interrupt(retry_command):
-        operation = run.follow(run.call(lambda client: client.clusters.DeleteCluster, request).operation)
+        response = run.call(lambda client: client.clusters.DeleteCluster, request)
+        for note in response.notes:
+            print_err(note)
+        operation = run.follow(response.operation)
     if wait:
         _report_deletion(run, cluster, operation, destroy_data)
     else:

@@ -48,7 +48,10 @@ def undo_rollout(run: OperationRun, request: rollbacks_pb2.UndoRolloutRequest, d
     request.revision = preview.target_revision
     request.pin = preview.plan.pin
     with handle_interrupt(run.format_watch_command(name)):
-        operation = run.follow(send().operation)
+        response = send()
+        for note in response.notes:
+            print_err(note)
+        operation = run.follow(response.operation)
     run.print_result(run.describe(operation, _format_outcome(preview, operation)), preview=preview, operation=operation)
 
 

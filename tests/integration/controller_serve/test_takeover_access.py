@@ -9,6 +9,8 @@ import pytest
 from fairlead.client import contexts
 from fairlead.client.clients import AsyncClient
 from fairlead_cli.commands.access.sso_login import _find_login_endpoint
+from fairlead_controller.api.actions import node_backup
+from fairlead_controller.api.actions.node_backup import NOT_BACKED_UP
 from fairlead_controller.process import backup_restore
 from fairlead_controller.process.takeover import node_backups
 from fairlead_testing.controller.cluster_client import SPEC, build_source
@@ -53,7 +55,7 @@ async def list_people(context):
 async def apply_tenants(servers, tenants):
     async with servers.connect(1) as client:
         spec = f"{SPEC}  tenants: {tenants}\n"
-        await client.clusters.apply_cluster(source=build_source(spec), skip_checks=("memory", "processors"))
+        return await client.clusters.apply_cluster(source=build_source(spec), skip_checks=("memory", "processors"))
 
 
 @pytest.mark.parametrize("change", ["revoke", "delete tenant"])
@@ -71,7 +73,7 @@ async def test_access_that_ended_just_before_the_loss_stays_ended(servers, monke
         async with servers.connect(1) as client:
             assert not (await client.people.revoke_person(name="people/alice@shop.lab")).notes
     else:
-        await apply_tenants(servers, "{blog: {}}")
+        assert NOT_BACKED_UP not in (await apply_tenants(servers, "{blog: {}}")).notes
     await servers.destroy(1)
     await servers.take_over(2)
 
@@ -90,6 +92,40 @@ async def test_revocation_without_a_backup_warns(servers):
         await servers.agents[number].stop()
     async with servers.connect(1) as client:
         assert (await client.people.revoke_person(name="people/first-user")).notes
+
+
+async def test_tenant_deletion_without_a_backup_warns(servers, monkeypatch):
+    async def fail(self):
+        return "No holder is connected."
+
+    monkeypatch.setattr(node_backups.NodeBackups, "back_up_now", fail)
+    assert NOT_BACKED_UP not in (await apply_tenants(servers, "{shop: {}, blog: {}}")).notes
+    assert NOT_BACKED_UP in (await apply_tenants(servers, "{blog: {}}")).notes
+    async with servers.connect(1) as client:
+        assert NOT_BACKED_UP in (await client.sso.delete_sso_settings()).notes
+        undone = await client.rollbacks.undo_rollout(
+            cluster="clusters/lab", revision=1, skip_checks=("memory", "processors")
+        )
+        assert not undone.notes
+        undone = await client.rollbacks.undo_rollout(
+            cluster="clusters/lab", revision=2, skip_checks=("memory", "processors")
+        )
+        assert NOT_BACKED_UP in undone.notes
+        assert NOT_BACKED_UP in (await client.clusters.delete_cluster(name="clusters/lab")).notes
+
+
+async def test_repeated_revocations_start_a_limited_number_of_backups(servers, monkeypatch):
+    await servers.stop_controller(1)
+    monkeypatch.setattr(node_backups, "CHECK_INTERVAL_SECONDS", 3600)
+    monkeypatch.setattr(node_backups, "PAUSE_FACTOR", 1e9)  # as if the database were very large
+    await servers.start_controller(1)
+    await servers.wait_for_agents(1, 3)
+
+    async with servers.connect(1) as client:
+        for _ in range(2):  # The first backup measures the cost.
+            assert not (await client.people.revoke_person(name="people/first-user")).notes
+        monkeypatch.setattr(node_backup, "WAIT_SECONDS", 2)
+        assert NOT_BACKED_UP in (await client.people.revoke_person(name="people/first-user")).notes
 
 
 async def test_contexts_and_credentials_find_the_new_controller(servers):

@@ -137,6 +137,8 @@ def unset(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> 
     response = run_with_client(context, lambda client: client.call(client.sso.DeleteSsoSettings, request))
     message = f"Turned single sign-on off. Users logged out: {response.logged_out_users}."
     print_result(output, to_plain(response), lambda: message if response.deleted else "Single sign-on is already off.")
+    for note in response.notes:
+        print_err(note)
 
 
 @app.command(epilog=format_examples("fairlead sso allow sso:ben@example.com"))

@@ -250,8 +250,12 @@ async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> No
     for name in accepted.revoked_users:
         deps.authorizer.cancel_calls(name)
     deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
-    if accepted.deletes_tenants or accepted.revoked_users:
-        await wait_for_node_backup(deps)  # `status` reports a missing backup.
+
+
+async def back_up_ended_access(deps: ApiDependencies, accepted: AcceptedChange) -> list[str]:
+    """Wait for a backup on a holder if the change ends anyone's access, and return a warning if there is none."""
+    ends_access = accepted.deletes_tenants or accepted.revoked_users
+    return await wait_for_node_backup(deps) if ends_access else []
 
 
 def _check_base_revision(repositories: Repositories, plan: Plan) -> None:

@@ -12,7 +12,12 @@ from fairlead.api.v1 import clusters_pb2, clusters_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions import preflight
-from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
+from fairlead_controller.api.actions.accept_changes import (
+    AcceptedChange,
+    ChangeAcceptor,
+    back_up_ended_access,
+    notify_accepted,
+)
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.actions.export_cluster import export_cluster
 from fairlead_controller.api.actions.helm_review import review_helm_releases
@@ -108,7 +113,8 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         accepted = await mutations.commit_change(
             self._deps, lambda repositories: final_acceptor.accept_revision(repositories, plan), self._notify
         )
-        response = await self._build_apply_response(accepted, findings, plan.source.notes, impacts)
+        notes = (*plan.source.notes, *await back_up_ended_access(self._deps, accepted))
+        response = await self._build_apply_response(accepted, findings, notes, impacts)
         response.data_deletions.extend(deletions)
         releases.add_warnings(response)
         if review.message is not None:
@@ -178,7 +184,8 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         if accepted is None:
             raise build_not_found_error(CLUSTERS, name)
         return clusters_pb2.DeleteClusterResponse(
-            operation=await load_operation_message(self._deps, accepted.operation)
+            operation=await load_operation_message(self._deps, accepted.operation),
+            notes=await back_up_ended_access(self._deps, accepted),
         )
 
     async def IssueKubeconfig(

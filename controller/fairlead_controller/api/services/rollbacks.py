@@ -10,7 +10,12 @@ from typing import Any
 from fairlead.api.v1 import rollbacks_pb2, rollbacks_pb2_grpc
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions import preflight
-from fairlead_controller.api.actions.accept_changes import AcceptedChange, ChangeAcceptor, notify_accepted
+from fairlead_controller.api.actions.accept_changes import (
+    AcceptedChange,
+    ChangeAcceptor,
+    back_up_ended_access,
+    notify_accepted,
+)
 from fairlead_controller.api.actions.helm_review import review_helm_releases
 from fairlead_controller.api.actions.plan_impact import find_impacts
 from fairlead_controller.api.actions.planning import Plan, compute_plan
@@ -62,8 +67,14 @@ class RollbackService(rollbacks_pb2_grpc.RollbackServiceServicer):
         deps.join_findings.record_skipped_checks(name, skipped)
         acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         store = partial(_store_rollback, acceptor=acceptor, plan=plan, target_revision=number)
-        operation = await load_operation_message(deps, await acceptor.submit(deps, store))
-        return rollbacks_pb2.UndoRolloutResponse(preview=preview, operation=operation)
+        accepted = await mutations.commit_change(
+            deps,
+            lambda repositories: acceptor.find_previous_result(repositories) or store(repositories),
+            partial(notify_accepted, deps),
+        )
+        notes = await back_up_ended_access(deps, accepted)
+        operation = await load_operation_message(deps, accepted.operation)
+        return rollbacks_pb2.UndoRolloutResponse(preview=preview, operation=operation, notes=notes)
 
 
 def _store_rollback(

@@ -101,7 +101,7 @@ class SsoService(sso_pb2_grpc.SsoServiceServicer):
             return log_out_all_users(repositories, now)
 
         names = await mutations.commit_change(self._deps, delete_settings, self._disconnect)
-        await wait_for_node_backup(self._deps)
+        response.notes.extend(await wait_for_node_backup(self._deps))
         response.logged_out_users = len(names)
         return response
 

@@ -1,7 +1,8 @@
 """Keeps an encrypted backup of the controller's database on the holders.
 
 Each round lists the nodes' backups, and repairs what it finds, so a restart or a lost file needs no special case.
-A request that must survive a takeover can start the next round early, and wait for its end.
+A request that must survive a takeover can start the next round early, and wait for its end. A tenant's admin can
+send such requests, so they have a budget: after a burst, they use no more CPU time than the regular rounds may.
 A node is announced to the agents and to the fencing before it receives its first backup. It stays announced until its
 backups are deleted, which happens only once the current holders have a newer one.
 
@@ -60,6 +61,9 @@ REQUEST_TIMEOUT_SECONDS = 120.0
 MAX_AGE_SECONDS = 3_600
 """An unchanged database is also backed up, so that a backup's age shows when the node lost the controller."""
 PAUSE_FACTOR = 10
+REQUEST_BURST_SECONDS = 30.0
+"""Requested rounds start at once until the pauses that they have skipped add up to this."""
+MIN_REQUEST_PAUSE_SECONDS = 1.0
 MAX_POSSIBLE_HOLDERS = 16
 """Holders are the first connected nodes of a ranking, so a large fleet does not need a query to every node."""
 MAX_COMPARED_NODES = 16
@@ -126,6 +130,8 @@ class NodeBackups:
         self._pause = COMPARE_INTERVAL_SECONDS if self._state.restored_copy else CHECK_INTERVAL_SECONDS
         self._is_requested = asyncio.Event()
         self._next_round_ended = asyncio.Event()
+        self._backup_pause = 0.0
+        self._skipped_pauses_end = 0.0
 
     def get_status(self) -> NodeBackupStatus:
         """Return the result of the last round."""
@@ -156,6 +162,7 @@ class NodeBackups:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._pause):
                     await self._is_requested.wait()
+                    await self._wait_for_request_budget()
             self._is_requested.clear()
             round_ended = self._next_round_ended
             self._next_round_ended = asyncio.Event()  # this round can miss the change of a later request
@@ -168,6 +175,13 @@ class NodeBackups:
                 self._status = replace(self._status, failure=cause, unprotected_since=since)
                 self._pause = RETRY_SECONDS
             round_ended.set()
+
+    async def _wait_for_request_budget(self) -> None:
+        """Delay a requested round if too many came before it. The budget never delays a regular round."""
+        now = time.monotonic()
+        skipped_seconds = max(self._skipped_pauses_end - now, 0.0)
+        await asyncio.sleep(max(skipped_seconds - REQUEST_BURST_SECONDS, 0.0))
+        self._skipped_pauses_end = now + skipped_seconds + max(self._backup_pause, MIN_REQUEST_PAUSE_SECONDS)
 
     async def _run_round(self) -> None:
         self._pause = CHECK_INTERVAL_SECONDS
@@ -253,7 +267,8 @@ class NodeBackups:
             sqlite_backup.write_backup(self._config.data_dir, plain, self._store.copy_to_file)
             with plain.open("rb") as source, gzip.open(compressed, "wb", compresslevel=3) as target:
                 shutil.copyfileobj(source, target)
-            self._pause = max(self._pause, PAUSE_FACTOR * (time.thread_time() - started))
+            self._backup_pause = PAUSE_FACTOR * (time.thread_time() - started)
+            self._pause = max(self._pause, self._backup_pause)
 
         try:
             await run_shielded(asyncio.to_thread(write_files))

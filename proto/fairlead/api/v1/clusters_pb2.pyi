@@ -1272,7 +1272,7 @@ class ApplyClusterResponse(_message.Message):
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Notes about the spec that do not make it invalid, one sentence each."""
+        """Notes about the spec that do not make it invalid, and warnings about the accepted change."""
 
     @_builtins.property
     def data_deletions(self) -> _containers.RepeatedCompositeFieldContainer[Global___DataDeletion]:
@@ -1453,18 +1453,24 @@ class DeleteClusterResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     OPERATION_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def operation(self) -> _operations_pb2.Operation:
         """The operation that deletes the cluster. Follow it with `WatchOperation`."""
+
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Warnings, for example that no other server has a backup of the deletion yet."""
 
     def __init__(
         self,
         *,
         operation: _operations_pb2.Operation | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["notes", b"notes", "operation", b"operation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,7 +27,7 @@ from fairlead.api.v1 import clusters_pb2 as fairlead_dot_api_dot_v1_dot_clusters
 from fairlead.api.v1 import operations_pb2 as fairlead_dot_api_dot_v1_dot_operations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/api/v1/rollbacks.proto\x12\x0f\x66\x61irlead.api.v1\x1a\"fairlead/api/v1/certificates.proto\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a fairlead/api/v1/operations.proto\"\xe6\x01\n\x0fRollbackPreview\x12\x17\n\x0ftarget_revision\x18\x01 \x01(\x03\x12\x14\n\x0c\x66rom_version\x18\x02 \x01(\t\x12\x12\n\nto_version\x18\x03 \x01(\t\x12\x0f\n\x07\x63hanges\x18\x04 \x03(\t\x12\x32\n\x04plan\x18\x05 \x01(\x0b\x32$.fairlead.api.v1.PlanClusterResponse\x12\x17\n\x0f\x63\x61ncels_upgrade\x18\x06 \x01(\x08\x12\x32\n\x08rotation\x18\x07 \x01(\x0b\x32 .fairlead.api.v1.RotationPreview\"\x99\x01\n\x12UndoRolloutRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\x12\x0b\n\x03pin\x18\x04 \x01(\t\x12\x12\n\nrequest_id\x18\x05 \x01(\t\x12\x13\n\x0bskip_checks\x18\x06 \x03(\t\x12\x13\n\x0b\x63hart_hooks\x18\x07 \x01(\t\"w\n\x13UndoRolloutResponse\x12\x31\n\x07preview\x18\x01 \x01(\x0b\x32 .fairlead.api.v1.RollbackPreview\x12-\n\toperation\x18\x02 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation2k\n\x0fRollbackService\x12X\n\x0bUndoRollout\x12#.fairlead.api.v1.UndoRolloutRequest\x1a$.fairlead.api.v1.UndoRolloutResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/api/v1/rollbacks.proto\x12\x0f\x66\x61irlead.api.v1\x1a\"fairlead/api/v1/certificates.proto\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a fairlead/api/v1/operations.proto\"\xe6\x01\n\x0fRollbackPreview\x12\x17\n\x0ftarget_revision\x18\x01 \x01(\x03\x12\x14\n\x0c\x66rom_version\x18\x02 \x01(\t\x12\x12\n\nto_version\x18\x03 \x01(\t\x12\x0f\n\x07\x63hanges\x18\x04 \x03(\t\x12\x32\n\x04plan\x18\x05 \x01(\x0b\x32$.fairlead.api.v1.PlanClusterResponse\x12\x17\n\x0f\x63\x61ncels_upgrade\x18\x06 \x01(\x08\x12\x32\n\x08rotation\x18\x07 \x01(\x0b\x32 .fairlead.api.v1.RotationPreview\"\x99\x01\n\x12UndoRolloutRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\x12\x0b\n\x03pin\x18\x04 \x01(\t\x12\x12\n\nrequest_id\x18\x05 \x01(\t\x12\x13\n\x0bskip_checks\x18\x06 \x03(\t\x12\x13\n\x0b\x63hart_hooks\x18\x07 \x01(\t\"\x86\x01\n\x13UndoRolloutResponse\x12\x31\n\x07preview\x18\x01 \x01(\x0b\x32 .fairlead.api.v1.RollbackPreview\x12-\n\toperation\x18\x02 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\r\n\x05notes\x18\x03 \x03(\t2k\n\x0fRollbackService\x12X\n\x0bUndoRollout\x12#.fairlead.api.v1.UndoRolloutRequest\x1a$.fairlead.api.v1.UndoRolloutResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,8 +38,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ROLLBACKPREVIEW']._serialized_end=385
   _globals['_UNDOROLLOUTREQUEST']._serialized_start=388
   _globals['_UNDOROLLOUTREQUEST']._serialized_end=541
-  _globals['_UNDOROLLOUTRESPONSE']._serialized_start=543
-  _globals['_UNDOROLLOUTRESPONSE']._serialized_end=662
-  _globals['_ROLLBACKSERVICE']._serialized_start=664
-  _globals['_ROLLBACKSERVICE']._serialized_end=771
+  _globals['_UNDOROLLOUTRESPONSE']._serialized_start=544
+  _globals['_UNDOROLLOUTRESPONSE']._serialized_end=678
+  _globals['_ROLLBACKSERVICE']._serialized_start=680
+  _globals['_ROLLBACKSERVICE']._serialized_end=787
 # @@protoc_insertion_point(module_scope)

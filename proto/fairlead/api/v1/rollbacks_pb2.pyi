@@ -140,6 +140,7 @@ class UndoRolloutResponse(_message.Message):
 
     PREVIEW_FIELD_NUMBER: _builtins.int
     OPERATION_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def preview(self) -> Global___RollbackPreview:
         """The changes. Unset if the request repeats an earlier `request_id`."""
@@ -150,15 +151,20 @@ class UndoRolloutResponse(_message.Message):
         rotation is already being undone.
         """
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Warnings, for example that no other server has a backup of the deletion of a tenant yet."""
+
     def __init__(
         self,
         *,
         preview: Global___RollbackPreview | None = ...,
         operation: _operations_pb2.Operation | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "preview", b"preview"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["notes", b"notes", "operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

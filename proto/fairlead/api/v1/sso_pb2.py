@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x66\x61irlead/api/v1/sso.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"@\n\x0fSsoGroupMapping\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x10\n\x08\x63lusters\x18\x03 \x03(\t\"\x9d\x02\n\x0bSsoSettings\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x11\n\tclient_id\x18\x02 \x01(\t\x12\x0e\n\x06scopes\x18\x03 \x03(\t\x12\x16\n\x0eusername_claim\x18\x04 \x01(\t\x12\x14\n\x0cgroups_claim\x18\x05 \x01(\t\x12\x32\n\x08mappings\x18\x06 \x03(\x0b\x32 .fairlead.api.v1.SsoGroupMapping\x12\x17\n\x0fsession_seconds\x18\x07 \x01(\x05\x12\x17\n\x0f\x63\x61_certificates\x18\x08 \x01(\t\x12\x19\n\x11has_client_secret\x18\t \x01(\x08\x12\x15\n\rlogin_address\x18\n \x01(\t\x12\x15\n\rredirect_uris\x18\x0b \x03(\t\"\x17\n\x15GetSsoSettingsRequest\"H\n\x16GetSsoSettingsResponse\x12.\n\x08settings\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.SsoSettings\"z\n\x15SetSsoSettingsRequest\x12.\n\x08settings\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.SsoSettings\x12\x15\n\rclient_secret\x18\x02 \x01(\t\x12\x1a\n\x12keep_client_secret\x18\x03 \x01(\x08\"q\n\x16SetSsoSettingsResponse\x12.\n\x08settings\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.SsoSettings\x12\r\n\x05notes\x18\x02 \x03(\t\x12\x18\n\x10logged_out_users\x18\x03 \x01(\x05\"\x1a\n\x18\x44\x65leteSsoSettingsRequest\"F\n\x19\x44\x65leteSsoSettingsResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x08\x12\x18\n\x10logged_out_users\x18\x02 \x01(\x05\"#\n\x13\x41llowSsoUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"+\n\x14\x41llowSsoUserResponse\x12\x13\n\x0bwas_revoked\x18\x01 \x01(\x08\"-\n\x14StartSsoLoginRequest\x12\x15\n\rredirect_port\x18\x01 \x01(\x05\"\x81\x01\n\x15StartSsoLoginResponse\x12\x0e\n\x06ticket\x18\x01 \x01(\t\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x11\n\tuser_code\x18\x04 \x01(\t\x12\x14\n\x0cpoll_seconds\x18\x05 \x01(\x05\x12\x13\n\x0bttl_seconds\x18\x06 \x01(\x05\"`\n\x15\x46inishSsoLoginRequest\x12\x0e\n\x06ticket\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0b\n\x03\x63sr\x18\x03 \x01(\x0c\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0e\n\x06tenant\x18\x05 \x01(\t\"\x89\x01\n\x16\x46inishSsoLoginResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x02 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tslow_down\x18\x04 \x01(\x08\x32\x9b\x03\n\nSsoService\x12\x61\n\x0eGetSsoSettings\x12&.fairlead.api.v1.GetSsoSettingsRequest\x1a\'.fairlead.api.v1.GetSsoSettingsResponse\x12\x61\n\x0eSetSsoSettings\x12&.fairlead.api.v1.SetSsoSettingsRequest\x1a\'.fairlead.api.v1.SetSsoSettingsResponse\x12j\n\x11\x44\x65leteSsoSettings\x12).fairlead.api.v1.DeleteSsoSettingsRequest\x1a*.fairlead.api.v1.DeleteSsoSettingsResponse\x12[\n\x0c\x41llowSsoUser\x12$.fairlead.api.v1.AllowSsoUserRequest\x1a%.fairlead.api.v1.AllowSsoUserResponse2\xd4\x01\n\x0fSsoLoginService\x12^\n\rStartSsoLogin\x12%.fairlead.api.v1.StartSsoLoginRequest\x1a&.fairlead.api.v1.StartSsoLoginResponse\x12\x61\n\x0e\x46inishSsoLogin\x12&.fairlead.api.v1.FinishSsoLoginRequest\x1a\'.fairlead.api.v1.FinishSsoLoginResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x66\x61irlead/api/v1/sso.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"@\n\x0fSsoGroupMapping\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x10\n\x08\x63lusters\x18\x03 \x03(\t\"\x9d\x02\n\x0bSsoSettings\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x11\n\tclient_id\x18\x02 \x01(\t\x12\x0e\n\x06scopes\x18\x03 \x03(\t\x12\x16\n\x0eusername_claim\x18\x04 \x01(\t\x12\x14\n\x0cgroups_claim\x18\x05 \x01(\t\x12\x32\n\x08mappings\x18\x06 \x03(\x0b\x32 .fairlead.api.v1.SsoGroupMapping\x12\x17\n\x0fsession_seconds\x18\x07 \x01(\x05\x12\x17\n\x0f\x63\x61_certificates\x18\x08 \x01(\t\x12\x19\n\x11has_client_secret\x18\t \x01(\x08\x12\x15\n\rlogin_address\x18\n \x01(\t\x12\x15\n\rredirect_uris\x18\x0b \x03(\t\"\x17\n\x15GetSsoSettingsRequest\"H\n\x16GetSsoSettingsResponse\x12.\n\x08settings\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.SsoSettings\"z\n\x15SetSsoSettingsRequest\x12.\n\x08settings\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.SsoSettings\x12\x15\n\rclient_secret\x18\x02 \x01(\t\x12\x1a\n\x12keep_client_secret\x18\x03 \x01(\x08\"q\n\x16SetSsoSettingsResponse\x12.\n\x08settings\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.SsoSettings\x12\r\n\x05notes\x18\x02 \x03(\t\x12\x18\n\x10logged_out_users\x18\x03 \x01(\x05\"\x1a\n\x18\x44\x65leteSsoSettingsRequest\"U\n\x19\x44\x65leteSsoSettingsResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x08\x12\x18\n\x10logged_out_users\x18\x02 \x01(\x05\x12\r\n\x05notes\x18\x03 \x03(\t\"#\n\x13\x41llowSsoUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"+\n\x14\x41llowSsoUserResponse\x12\x13\n\x0bwas_revoked\x18\x01 \x01(\x08\"-\n\x14StartSsoLoginRequest\x12\x15\n\rredirect_port\x18\x01 \x01(\x05\"\x81\x01\n\x15StartSsoLoginResponse\x12\x0e\n\x06ticket\x18\x01 \x01(\t\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x11\n\tuser_code\x18\x04 \x01(\t\x12\x14\n\x0cpoll_seconds\x18\x05 \x01(\x05\x12\x13\n\x0bttl_seconds\x18\x06 \x01(\x05\"`\n\x15\x46inishSsoLoginRequest\x12\x0e\n\x06ticket\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0b\n\x03\x63sr\x18\x03 \x01(\x0c\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0e\n\x06tenant\x18\x05 \x01(\t\"\x89\x01\n\x16\x46inishSsoLoginResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x02 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tslow_down\x18\x04 \x01(\x08\x32\x9b\x03\n\nSsoService\x12\x61\n\x0eGetSsoSettings\x12&.fairlead.api.v1.GetSsoSettingsRequest\x1a\'.fairlead.api.v1.GetSsoSettingsResponse\x12\x61\n\x0eSetSsoSettings\x12&.fairlead.api.v1.SetSsoSettingsRequest\x1a\'.fairlead.api.v1.SetSsoSettingsResponse\x12j\n\x11\x44\x65leteSsoSettings\x12).fairlead.api.v1.DeleteSsoSettingsRequest\x1a*.fairlead.api.v1.DeleteSsoSettingsResponse\x12[\n\x0c\x41llowSsoUser\x12$.fairlead.api.v1.AllowSsoUserRequest\x1a%.fairlead.api.v1.AllowSsoUserResponse2\xd4\x01\n\x0fSsoLoginService\x12^\n\rStartSsoLogin\x12%.fairlead.api.v1.StartSsoLoginRequest\x1a&.fairlead.api.v1.StartSsoLoginResponse\x12\x61\n\x0e\x46inishSsoLogin\x12&.fairlead.api.v1.FinishSsoLoginRequest\x1a\'.fairlead.api.v1.FinishSsoLoginResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,21 +47,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DELETESSOSETTINGSREQUEST']._serialized_start=771
   _globals['_DELETESSOSETTINGSREQUEST']._serialized_end=797
   _globals['_DELETESSOSETTINGSRESPONSE']._serialized_start=799
-  _globals['_DELETESSOSETTINGSRESPONSE']._serialized_end=869
-  _globals['_ALLOWSSOUSERREQUEST']._serialized_start=871
-  _globals['_ALLOWSSOUSERREQUEST']._serialized_end=906
-  _globals['_ALLOWSSOUSERRESPONSE']._serialized_start=908
-  _globals['_ALLOWSSOUSERRESPONSE']._serialized_end=951
-  _globals['_STARTSSOLOGINREQUEST']._serialized_start=953
-  _globals['_STARTSSOLOGINREQUEST']._serialized_end=998
-  _globals['_STARTSSOLOGINRESPONSE']._serialized_start=1001
-  _globals['_STARTSSOLOGINRESPONSE']._serialized_end=1130
-  _globals['_FINISHSSOLOGINREQUEST']._serialized_start=1132
-  _globals['_FINISHSSOLOGINREQUEST']._serialized_end=1228
-  _globals['_FINISHSSOLOGINRESPONSE']._serialized_start=1231
-  _globals['_FINISHSSOLOGINRESPONSE']._serialized_end=1368
-  _globals['_SSOSERVICE']._serialized_start=1371
-  _globals['_SSOSERVICE']._serialized_end=1782
-  _globals['_SSOLOGINSERVICE']._serialized_start=1785
-  _globals['_SSOLOGINSERVICE']._serialized_end=1997
+  _globals['_DELETESSOSETTINGSRESPONSE']._serialized_end=884
+  _globals['_ALLOWSSOUSERREQUEST']._serialized_start=886
+  _globals['_ALLOWSSOUSERREQUEST']._serialized_end=921
+  _globals['_ALLOWSSOUSERRESPONSE']._serialized_start=923
+  _globals['_ALLOWSSOUSERRESPONSE']._serialized_end=966
+  _globals['_STARTSSOLOGINREQUEST']._serialized_start=968
+  _globals['_STARTSSOLOGINREQUEST']._serialized_end=1013
+  _globals['_STARTSSOLOGINRESPONSE']._serialized_start=1016
+  _globals['_STARTSSOLOGINRESPONSE']._serialized_end=1145
+  _globals['_FINISHSSOLOGINREQUEST']._serialized_start=1147
+  _globals['_FINISHSSOLOGINREQUEST']._serialized_end=1243
+  _globals['_FINISHSSOLOGINRESPONSE']._serialized_start=1246
+  _globals['_FINISHSSOLOGINRESPONSE']._serialized_end=1383
+  _globals['_SSOSERVICE']._serialized_start=1386
+  _globals['_SSOSERVICE']._serialized_end=1797
+  _globals['_SSOLOGINSERVICE']._serialized_start=1800
+  _globals['_SSOLOGINSERVICE']._serialized_end=2012
 # @@protoc_insertion_point(module_scope)

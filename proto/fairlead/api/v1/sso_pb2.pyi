@@ -255,19 +255,25 @@ class DeleteSsoSettingsResponse(_message.Message):
 
     DELETED_FIELD_NUMBER: _builtins.int
     LOGGED_OUT_USERS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     deleted: _builtins.bool
     """Whether single sign-on was on."""
     logged_out_users: _builtins.int
     """The number of users who were logged out."""
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Warnings, for example that no other server has a backup of the change yet."""
+
     def __init__(
         self,
         *,
         deleted: _builtins.bool = ...,
         logged_out_users: _builtins.int = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "logged_out_users", b"logged_out_users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "logged_out_users", b"logged_out_users", "notes", b"notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
