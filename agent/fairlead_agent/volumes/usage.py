@@ -109,7 +109,8 @@ class VolumeMeter:
         if self._pass is None or self._pass.done():
             self._pass = Future()
             self._pass.set_running_or_notify_cancel()  # only the thread ends a pass
-            arguments = (roots, dict(request.size_limits), self._pass)
+            limits = {item.directory: item.limit_bytes for item in request.size_limits}
+            arguments = (roots, limits, self._pass)
             threading.Thread(target=self._run_pass, args=arguments, name="volume-usage", daemon=True).start()
             await asyncio.wait([asyncio.wrap_future(self._pass)], timeout=seconds)
         return self._build_report()

@@ -89,9 +89,9 @@ class VolumeUsageMonitor:
         slots = asyncio.Semaphore(MAX_CONCURRENT_NODES)
 
         async def update(node: Node, shared_root: str) -> None:
-            request = volumes_pb2.MeasureVolumes(
-                roots=roots, shared_root=shared_root, size_limits=limits.get(node.name)
-            )
+            request = volumes_pb2.MeasureVolumes(roots=roots, shared_root=shared_root)
+            for directory, limit_bytes in sorted(limits.get(node.name, {}).items()):
+                request.size_limits.add(directory=directory, limit_bytes=limit_bytes)
             previous = reports.get(node.id)
             if not previous or not previous.is_current(
                 request, awaits_volumes or node.name in nodes_with_volumes, self._deps.clock.now()

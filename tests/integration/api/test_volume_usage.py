@@ -130,7 +130,10 @@ def test_agent_receives_the_size_of_a_tenants_volume(world):
         spec=spec.model_copy(update={"spec": spec.spec.model_copy(update={"tenants": {"default": Tenant()}})})
     )
     name = BOUND.removeprefix("volumes/")
-    assert [dict(request.size_limits) for request in world.requests] == [{}, {name: MIB}]
+    assert [[(item.directory, item.limit_bytes) for item in request.size_limits] for request in world.requests] == [
+        [],
+        [(name, MIB)],
+    ]
 
 
 def test_sizes_outlast_a_failure_and_a_restart_but_not_a_deletion(world, fairlead, monkeypatch, tmp_path):

@@ -173,7 +173,9 @@ def test_one_failing_volume_does_not_stop_the_others(volume, quotas, enforce, mo
 async def test_meter_reports_which_volumes_are_limited(tmp_path, volume, quotas, monkeypatch, has_quotas):
     monkeypatch.setattr(quotas, "are_enforced", lambda _: has_quotas)
     meter = VolumeMeter(HostPaths(str(tmp_path)), NodePolicy(), quotas=quotas)
-    report = await meter.measure(MeasureVolumes(roots=["/volumes"], size_limits={NAME: MIB}), 30)
+    report = await meter.measure(
+        MeasureVolumes(roots=["/volumes"], size_limits=[{"directory": NAME, "limit_bytes": MIB}]), 30
+    )
     assert {item.name: item.is_limited for item in report.directories} == {NAME: has_quotas, OTHER: False}
     assert (volume.parent / RECORDS_FILE).exists() == has_quotas
 

@@ -524,26 +524,6 @@ class MeasureVolumes(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    @_typing.final
-    class SizeLimitsEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.str
-        value: _builtins.int
-        def __init__(
-            self,
-            *,
-            key: _builtins.str = ...,
-            value: _builtins.int = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
     ROOTS_FIELD_NUMBER: _builtins.int
     SHARED_ROOT_FIELD_NUMBER: _builtins.int
     SIZE_LIMITS_FIELD_NUMBER: _builtins.int
@@ -554,17 +534,15 @@ class MeasureVolumes(_message.Message):
         """The host directories that contain local volumes. At most 4."""
 
     @_builtins.property
-    def size_limits(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The size limit in bytes by directory name, for file systems with project quotas. 0 removes a limit. An omitted
-        directory keeps its limit.
-        """
+    def size_limits(self) -> _containers.RepeatedCompositeFieldContainer[Global___SizeLimit]:
+        """The limits for file systems with project quotas. An omitted directory keeps its limit."""
 
     def __init__(
         self,
         *,
         roots: _abc.Iterable[_builtins.str] | None = ...,
         shared_root: _builtins.str = ...,
-        size_limits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        size_limits: _abc.Iterable[Global___SizeLimit] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
@@ -573,6 +551,32 @@ class MeasureVolumes(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___MeasureVolumes: _TypeAlias = MeasureVolumes  # noqa: Y015
+
+@_typing.final
+class SizeLimit(_message.Message):
+    """The size limit of a local volume."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIRECTORY_FIELD_NUMBER: _builtins.int
+    LIMIT_BYTES_FIELD_NUMBER: _builtins.int
+    directory: _builtins.str
+    """The name of the volume's directory."""
+    limit_bytes: _builtins.int
+    """The limit in bytes. 0 removes the limit."""
+    def __init__(
+        self,
+        *,
+        directory: _builtins.str = ...,
+        limit_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory", b"directory", "limit_bytes", b"limit_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SizeLimit: _TypeAlias = SizeLimit  # noqa: Y015
 
 @_typing.final
 class MeasuredVolumes(_message.Message):
