@@ -23,61 +23,66 @@ markdown_extensions:
 nav:
   - Home: index.md
   - Start:
-      - getting-started/quick-start.md
       - getting-started/requirements.md
       - getting-started/install.md
+      - getting-started/quick-start.md
       - concepts/overview.md
       - getting-started/faq.md
-  - Configure:
-      - guides/node-pools.md
-      - guides/high-availability.md
-      - guides/configure-components.md
-      - guides/container-runtimes.md
-      - guides/networking.md
-      - guides/https.md
-      - guides/addons.md
-      - guides/charts.md
-      - guides/manifests.md
-      - guides/postgresql.md
-      - guides/tenants.md
-      - guides/images.md
-  - Operate:
-      - guides/manage-nodes.md
-      - guides/updates.md
-      - guides/upgrades.md
-      - guides/upgrade-fairlead.md
-      - guides/backup-and-restore.md
-      - guides/volume-backups.md
-      - guides/lost-server.md
-      - guides/disaster-recovery.md
-      - guides/controller.md
-      - guides/monitoring.md
-      - guides/notifications.md
-      - guides/docker.md
+  - Guides:
       - guides/applications.md
+      - guides/charts.md
+      - guides/postgresql.md
+      - guides/backup-and-restore.md
+      - guides/notifications.md
+      - guides/updates.md
+      - guides/tenants.md
+      - guides/ci.md
+      - guides/manage-nodes.md
+      - guides/lost-server.md
       - guides/troubleshooting.md
       - guides/uninstall.md
-  - Secure:
-      - guides/access.md
-      - guides/ci.md
-      - guides/security.md
-      - guides/firewall.md
-      - guides/pod-encryption.md
-      - guides/certificates.md
   - Reference:
-      - reference/cli.md
-      - reference/cluster-spec.md
-      - reference/configuration.md
-      - reference/ports.md
-      - reference/preflight-checks.md
-      - reference/concern-codes.md
-      - reference/metrics.md
-      - reference/permissions.md
-      - reference/api.md
-      - reference/api-reference.md
-      - reference/reason-codes.md
-      - reference/formats.md
-      - reference/benchmarks.md
+      - Commands and settings:
+          - reference/cli.md
+          - reference/cluster-spec.md
+          - reference/configuration.md
+          - reference/docker.md
+      - Clusters:
+          - reference/node-pools.md
+          - reference/high-availability.md
+          - reference/configure-components.md
+          - reference/container-runtimes.md
+          - reference/addons.md
+          - reference/manifests.md
+          - reference/images.md
+      - Networking:
+          - reference/networking.md
+          - reference/https.md
+          - reference/firewall.md
+          - reference/pod-encryption.md
+          - reference/ports.md
+      - Operations:
+          - reference/upgrades.md
+          - reference/upgrade-fairlead.md
+          - reference/volume-backups.md
+          - reference/disaster-recovery.md
+          - reference/controller.md
+          - reference/monitoring.md
+      - Security:
+          - reference/access.md
+          - reference/security.md
+          - reference/certificates.md
+          - reference/permissions.md
+      - API:
+          - reference/api.md
+          - reference/api-reference.md
+          - reference/reason-codes.md
+      - Tables:
+          - reference/preflight-checks.md
+          - reference/concern-codes.md
+          - reference/metrics.md
+          - reference/formats.md
+          - reference/benchmarks.md
   - Internals:
       - internals/architecture.md
       - internals/design-decisions.md

@@ -76,7 +76,7 @@ async def _request_certificate(
         raise Refused(
             "The controller is too old to support tenants or --ttl. It can only issue an admin kubeconfig that is "
             "valid for 1 year.",
-            "Upgrade the controller. See docs/guides/upgrade-fairlead.md.",
+            "Upgrade the controller. See docs/reference/upgrade-fairlead.md.",
         )
     return response
 

@@ -111,7 +111,7 @@ def _may_check(context: Context, task: SetupTask) -> bool:
 
 def _update_command(task: SetupTask, cluster: clusters_pb2.Cluster) -> SetupTask:
     """Withdraw a command that would install Fairlead on a server that has left the cluster."""
-    return task if {*task.nodes.split()} <= {*cluster.nodes} else replace(task, command="See docs/guides/https.md.")
+    return task if {*task.nodes.split()} <= {*cluster.nodes} else replace(task, command="See docs/reference/https.md.")
 
 
 def store_tasks(context: Context, tasks: Sequence[SetupTask]) -> None:

@@ -1,7 +1,7 @@
 # Two Fairlead controllers behind a load balancer, and PostgreSQL with a synchronous replica.
 #
 # FOR EVALUATION ONLY: everything runs on one host, so this survives the failure of a container but not of the host.
-# docs/guides/controller.md explains this file and the setup on several hosts.
+# docs/reference/controller.md explains this file and the setup on several hosts.
 #
 #   ./create-secrets.sh
 #   docker compose run --rm init --address 192.0.2.10   # the address of this host

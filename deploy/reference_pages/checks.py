@@ -37,7 +37,7 @@ The checks change no configuration, but the kernel may load the tested modules. 
 
 ## Upgrade checks
 
-These checks run before a [minor upgrade](../guides/upgrades.md#removed-apis-and-other-upgrade-checks) starts.
+These checks run before a [minor upgrade](upgrades.md#removed-apis-and-other-upgrade-checks) starts.
 
 {upgrade}
 

@@ -24,7 +24,7 @@ RULES = Path(__file__).resolve().parents[1] / "monitoring" / "fairlead-alerts.ya
 PAGE = """\
 # Prometheus metrics and alerts
 
-To collect these metrics and load the alerts, [configure Prometheus](../guides/monitoring.md#configure-prometheus).
+To collect these metrics and load the alerts, [configure Prometheus](monitoring.md#configure-prometheus).
 Names that end in `_total` are counters. The other metrics are gauges.
 
 ## Clusters, nodes and volumes

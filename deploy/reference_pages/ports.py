@@ -16,7 +16,7 @@ All ports must be unused before a server joins. Ports are TCP unless stated.
 
 ## Components
 
-The [node firewall](../guides/firewall.md) also allows `network.trustedNetworks` on each port that it filters.
+The [node firewall](firewall.md) also allows `network.trustedNetworks` on each port that it filters.
 A cluster uses either VXLAN or WireGuard.
 The ports of `loadBalancer` and `network-policies` exist only with these add-ons.
 
@@ -32,7 +32,7 @@ These ports have no socket, so `ss` does not list them:
 
 ### Metrics ports
 
-With [`monitoring.exposeComponents`](../guides/monitoring.md), pods and nodes must also reach these ports.
+With [`monitoring.exposeComponents`](monitoring.md), pods and nodes must also reach these ports.
 The node firewall allows both.
 
 {metrics}
@@ -46,7 +46,7 @@ These ports listen only on 127.0.0.1.
 ## Controller and seeds
 
 The node firewall does not filter these ports. Also open 7070 to 7073 on the other control plane nodes, so that
-they can [take over](../guides/lost-server.md) and serve [pushed images](../guides/images.md#copies-of-pushed-images).
+they can [take over](../guides/lost-server.md) and serve [pushed images](images.md#copies-of-pushed-images).
 
 | Port | Purpose | Required clients | Authentication |
 |---|---|---|---|

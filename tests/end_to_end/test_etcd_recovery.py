@@ -1,4 +1,4 @@
-"""The procedures of docs/guides/disaster-recovery.md, on three control plane nodes whose members have changed.
+"""The procedures of docs/reference/disaster-recovery.md, on three control plane nodes whose members have changed.
 
 The tests share one cluster and run in order.
 """

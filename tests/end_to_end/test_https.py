@@ -1,4 +1,4 @@
-"""docs/guides/https.md on three nodes, with Pebble as the ACME server. The tests build on each other."""
+"""docs/reference/https.md on three nodes, with Pebble as the ACME server. The tests build on each other."""
 
 import json
 from collections.abc import Iterator

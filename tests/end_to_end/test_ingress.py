@@ -1,4 +1,4 @@
-"""The ingress features of docs/guides/networking.md on a real cluster."""
+"""The ingress features of docs/reference/networking.md on a real cluster."""
 
 import http.client
 import json

@@ -1,4 +1,4 @@
-"""Follows docs/guides/node-pools.md word for word on a running cluster. The tests run in order and share the pool."""
+"""Follows docs/reference/node-pools.md word for word on a running cluster. The tests run in order and share a pool."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from fairlead_testing.doc_pages import ROOT, parse_tokens
 from fairlead_testing.lab.cluster import ContainerRun, LabCluster
 from fairlead_testing.lab.workloads import eventually
 
-GUIDE = ROOT / "docs/guides/node-pools.md"
+GUIDE = ROOT / "docs/reference/node-pools.md"
 NODE = "lab-3"
 PLAN_HAS_CHANGES = 2
 TAINT = {"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}

@@ -1,4 +1,4 @@
-"""A real Prometheus scrapes a Docker node and a containerd node, configured as in docs/guides/monitoring.md."""
+"""A real Prometheus scrapes a Docker node and a containerd node, configured as in docs/reference/monitoring.md."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ Query = Callable[[str], list[Any]]
 
 def read_guide_block(key: str) -> Any:
     """Return the guide's YAML block that starts with a key."""
-    tokens = parse_tokens(ROOT / "docs/guides/monitoring.md")
+    tokens = parse_tokens(ROOT / "docs/reference/monitoring.md")
     [text] = (token.content for token in tokens if token.type == "fence" and token.content.startswith(f"{key}:"))
     return yaml.safe_load(text.replace("NODE1", CONTAINERD))
 

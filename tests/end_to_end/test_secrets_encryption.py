@@ -1,4 +1,4 @@
-"""Encryption of Secrets at rest, as in docs/guides/security.md. The tests share one node and run in order."""
+"""Encryption of Secrets at rest, as in docs/reference/security.md. The tests share one node and run in order."""
 
 from __future__ import annotations
 

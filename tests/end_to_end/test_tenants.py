@@ -350,7 +350,7 @@ def test_tenant_pod_has_memory_and_pid_limits(lab, alice):
 
 @pytest.fixture
 def gvisor(lab):
-    """Install gVisor on one node as docs/guides/addons.md describes.
+    """Install gVisor on one node as docs/reference/addons.md describes.
 
     If the lab wraps runc, runsc gets the same wrapper.
     """

@@ -119,7 +119,7 @@ class EtcdMaintainer:
                 "etcd-filling",
                 f"The etcd database is almost full ({describe_size(database)}). etcd rejects all writes when it "
                 "reaches its quota. Delete unused objects, or raise the etcd flag `quota-backend-bytes` in the "
-                "cluster spec. See docs/guides/disaster-recovery.md.",
+                "cluster spec. See docs/reference/disaster-recovery.md.",
             )
 
     async def _read_database_status(self, etcd: Container) -> EtcdDatabaseStatus:

@@ -97,7 +97,7 @@ _HINTS |= {
         ("snapshot", "abort cancel rollback", "Run `fairlead snapshot undo CLUSTER` to abort or undo a restore."),
         ("snapshot", "save", "Run `fairlead snapshot create CLUSTER` to create an etcd snapshot."),
         ("images", "import load pull", "Run `fairlead images push` to make a local image available to all nodes."),
-        ("node", "taint", "Set `taints` in `spec.pools` and run `fairlead apply`. See docs/guides/node-pools.md."),
+        ("node", "taint", "Set `taints` in `spec.pools` and run `fairlead apply`. See docs/reference/node-pools.md."),
         ("node", "create join", _JOIN_HINT),
         ("node", "exec logs", "Run `fairlead docker exec` or `fairlead docker logs` for containers on a node."),
         ("certs", "rotate-ca", _ROTATE_CA_HINT),

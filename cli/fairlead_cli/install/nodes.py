@@ -209,7 +209,7 @@ def plan_reconnect(servers: Sequence[Server], access: FleetAccess) -> Plan:
         plan.exit_code = NODES_NOT_ENROLLED
         plan.notes.append(
             f"{server.host.name} has the new address, but must enroll again. "
-            "See docs/guides/disaster-recovery.md#nodes-that-changed-after-the-backup."
+            "See docs/reference/disaster-recovery.md#nodes-that-changed-after-the-backup."
         )
         return "not enrolled"
 

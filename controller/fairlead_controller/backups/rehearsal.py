@@ -65,7 +65,7 @@ class Rehearser:
         if members and not capable:
             raise Refused(
                 f"The agents on the control plane nodes of cluster {name} are too old to run a rehearsal.",
-                "Upgrade the agents to the controller's version, as described in docs/guides/upgrade-fairlead.md.",
+                "Upgrade the agents to the controller's version, as described in docs/reference/upgrade-fairlead.md.",
                 reason=Reason.AGENT_TOO_OLD,
             )
         return capable

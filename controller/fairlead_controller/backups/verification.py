@@ -130,7 +130,7 @@ class SnapshotVerifier:
         if members and not capable:
             raise Refused(
                 f"The agents on the control plane nodes of cluster {record.cluster} are too old to verify snapshots.",
-                "Upgrade the agents to the controller's version, as described in docs/guides/upgrade-fairlead.md.",
+                "Upgrade the agents to the controller's version, as described in docs/reference/upgrade-fairlead.md.",
                 reason=Reason.AGENT_TOO_OLD,
             )
         capable.sort(key=lambda member: (not member.is_healthy, build_node_copy(member.node) not in record.copies))

@@ -32,7 +32,7 @@ class FreezeLimit:
     @property
     def remedies(self) -> str:
         setting = "the probe's failureThreshold" if self.pod else "spec.backups.volumes.maxFreezeSeconds"
-        return f"{FREEZE_ADVICE} To allow a longer freeze, raise {setting}. See docs/guides/volume-backups.md."
+        return f"{FREEZE_ADVICE} To allow a longer freeze, raise {setting}. See docs/reference/volume-backups.md."
 
     def build_error(self, estimate: float, cause: str = "") -> Refused:
         """Return the error for a freeze that is not attempted."""

@@ -25,7 +25,7 @@ MAX_MEMORY_BYTES = 2 * 1024**3
 """A node writes the files that restic parses, so restic's memory needs a hard limit."""
 MAX_OOM_SCORE = 1000
 ERROR_LINES = 4
-TROUBLESHOOTING = "See docs/guides/volume-backups.md#troubleshooting."
+TROUBLESHOOTING = "See docs/reference/volume-backups.md#troubleshooting."
 _OPTIONS = ("--quiet", "--option=rest.connections=3")
 _ENVIRONMENT = {"GOMAXPROCS": "1", "GOGC": "50"}
 

@@ -343,6 +343,6 @@ def _build_restic_error(command: str, node: str, result: volumes_pb2.VolumeResul
     is_damaged = command == "check" and "repository contains errors" in result.output
     return Refused(
         f"`restic {command}` exited with code {result.code} on {node}: {detail}.",
-        "See docs/guides/volume-backups.md#troubleshooting.",
+        "See docs/reference/volume-backups.md#troubleshooting.",
         reason=Reason.SNAPSHOT_DAMAGED if is_damaged else "",
     )

@@ -54,7 +54,7 @@ def meaning(error: grpc.RpcError, context: Context, connected: bool, seconds: fl
         )
         converted.next_step = (
             "Run `fairlead version` to compare versions. "
-            "To upgrade the controller, see docs/guides/upgrade-fairlead.md."
+            "To upgrade the controller, see docs/reference/upgrade-fairlead.md."
         )
     # An error without a next step came from gRPC itself, not from a controller.
     if converted.next_step or not isinstance(converted, Unreachable):

@@ -165,7 +165,7 @@ class SiteAssessor:
             replace_fix = f"Check that cert-manager is installed, and run `kubectl -n {key[0]} describe certificates`."
         if served:
             expiry = f"{datetime.fromtimestamp(served.expires_at, UTC):%Y-%m-%d %H:%M} UTC"
-            fix = replace_fix if names else "Renew the certificate. See docs/guides/https.md."
+            fix = replace_fix if names else "Renew the certificate. See docs/reference/https.md."
             if served.expires_at <= self._now:
                 return Diagnosis("certificate-expired", (f"its certificate expired on {expiry}",), fix)
             notice = min(MAX_EXPIRY_NOTICE_SECONDS, (served.expires_at - served.begins_at) / 5)
@@ -179,7 +179,7 @@ class SiteAssessor:
             code, cause = "tls-secret-missing", f"{subject}, which {route} names, does not exist"
             if not route.uses_cert_manager:
                 replace_fix = f"Run {create}."
-            replace_fix += " For an automatic certificate, remove the `tls` section. See docs/guides/https.md."
+            replace_fix += " For an automatic certificate, remove the `tls` section. See docs/reference/https.md."
         elif secret.error:
             code, cause = "tls-secret-invalid", f"{subject} {secret.error}"
         else:

@@ -1,4 +1,4 @@
-"""The examples of docs/guides/configure-components.md on a real node, and the secrets in the agent's journal."""
+"""The examples of docs/reference/configure-components.md on a real node, and the secrets in the agent's journal."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PASSWORD = "correct-horse-battery"
 def write_examples(directory: Path) -> dict[str, Any]:
     """Write the guide's files for the API server, and return its `components` sections merged into one."""
     components: dict[str, Any] = {}
-    section = (ROOT / "docs/guides/configure-components.md").read_text().partition("\n## Mount files")[2]
+    section = (ROOT / "docs/reference/configure-components.md").read_text().partition("\n## Mount files")[2]
     for block in re.findall(r"```yaml\n(.*?) *```", section, re.DOTALL):
         document = yaml.safe_load(dedent(block))
         if "kind" in document:

@@ -1,6 +1,6 @@
 """One of three control plane nodes fails silently.
 
-The others keep serving. The limits for the delay of a write are those that docs/guides/high-availability.md states.
+The others keep serving. The limits for the delay of a write are those that docs/reference/high-availability.md states.
 """
 
 from __future__ import annotations

@@ -188,7 +188,7 @@ save -o archive IMAGE
 run --rm --cidfile identifier IMAGE ls
 run --rm --platform linux/amd64 IMAGE ls
 """
-"""Commands for which Fairlead deliberately prints an alternative instead. See docs/guides/docker.md."""
+"""Commands for which Fairlead deliberately prints an alternative instead. See docs/reference/docker.md."""
 
 _VOLATILE_PATTERNS = (
     (r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?( ?[+-]\d{4} \w+|Z|[+-]\d\d:\d\d)?", "TIME"),

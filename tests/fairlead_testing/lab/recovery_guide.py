@@ -1,4 +1,4 @@
-"""Runs the procedures of docs/guides/disaster-recovery.md on lab servers, with the commands from that page."""
+"""Runs the procedures of docs/reference/disaster-recovery.md on lab servers, with the commands from that page."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ STEP_SECONDS = 240.0
 
 def read_steps(heading: str) -> dict[int, str]:
     """Return the shell commands of each numbered step of a section."""
-    page = (ROOT / "docs/guides/disaster-recovery.md").read_text("utf-8")
+    page = (ROOT / "docs/reference/disaster-recovery.md").read_text("utf-8")
     section = page.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
     _, *parts = re.split(r"^(\d+)\. ", section, flags=re.MULTILINE)
     blocks = (re.search(r"```sh\n(.*?)^ *```", text, re.MULTILINE | re.DOTALL) for text in parts[1::2])

@@ -46,7 +46,7 @@ class MixedLab(LabCluster):
         return True
 
     def run_agent(self, image: str) -> None:
-        """Replace the agent's container as in docs/guides/upgrade-fairlead.md, and wait until the agent connects."""
+        """Replace the agent's container as in docs/reference/upgrade-fairlead.md, and wait until the agent connects."""
         run_command = (self.lab.directory / "servers" / f"{self.node}.agent").read_text("utf-8")
         assert self.older_agent in run_command
         before = self.newest_event()

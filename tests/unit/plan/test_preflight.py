@@ -331,7 +331,7 @@ FAULTS: list[FaultCase] = [
         ERROR,
         {"dropping_chains": ("ip filter FORWARD",)},
         "chain ip filter FORWARD",
-        "docs/guides/upgrade-fairlead.md",
+        "docs/reference/upgrade-fairlead.md",
     ),
     (
         "firewall",

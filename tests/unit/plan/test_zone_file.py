@@ -13,7 +13,7 @@ from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import ZONE
 from fairlead_testing.planner.zones import HEADER, INVALID_ZONES, MISLEADING_ZONES, VALID_ZONES
 
-MANUAL = Path(__file__).parents[3] / "docs/guides/networking.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/networking.md"
 
 
 def list_errors(text: str) -> list[str]:

@@ -43,7 +43,7 @@ def build_template_error(reason: str) -> TemplateError:
     """Build the user-facing error for an unusable template."""
     return TemplateError(
         f"Invalid --format template: {reason}.",
-        "See docs/guides/docker.md for the supported syntax, or `--help` for examples.",
+        "See docs/reference/docker.md for the supported syntax, or `--help` for examples.",
     )
 
 

@@ -75,7 +75,7 @@ def check_pool_support(cluster: Cluster, fleet: Fleet) -> None:
     if outdated := [node.name for node in members if Capability.NODE_POOLS not in node.facts.capabilities]:
         raise Refused(
             f"The agent on {join_names(outdated)} is too old to support spec.pools. Nothing was changed.",
-            "Upgrade the agents of the control plane nodes first. See docs/guides/upgrade-fairlead.md.",
+            "Upgrade the agents of the control plane nodes first. See docs/reference/upgrade-fairlead.md.",
             reason=Reason.AGENT_TOO_OLD,
         )
 

@@ -144,7 +144,7 @@ def _explain_missing_member_list(state: ClusterState, desired: Set[str]) -> str:
     if not any(node.facts.keeps_members for node in state.fleet.nodes if node.id in current):
         return (
             "waiting for an agent upgrade: the agents on the control plane nodes are too old to change etcd "
-            "members (see docs/guides/upgrade-fairlead.md)"
+            "members (see docs/reference/upgrade-fairlead.md)"
         )
     return "waiting for etcd to report its members"
 

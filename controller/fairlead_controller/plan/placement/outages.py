@@ -96,7 +96,7 @@ def describe_blocker(state: ClusterState, operation: Operation, expired: Iterabl
             return (
                 f"{name} is unreachable, and no etcd member of cluster {operation.cluster} is known to be healthy. "
                 f"Start the failed control plane nodes, or run `fairlead cluster recover {operation.cluster}` (see "
-                "docs/guides/disaster-recovery.md)"
+                "docs/reference/disaster-recovery.md)"
             )
         if name == operation.successor:
             return (

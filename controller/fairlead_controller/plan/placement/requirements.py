@@ -46,7 +46,7 @@ def _check_vip_support(spec: ClusterConfig, control_planes: list[Node]) -> Itera
         if not node.facts.gives_capabilities:
             yield (
                 f"the agent on {node.name} is too old to support spec.controlPlane.address (upgrade it to the "
-                "controller's version, see docs/guides/upgrade-fairlead.md)"
+                "controller's version, see docs/reference/upgrade-fairlead.md)"
             )
 
 
@@ -60,7 +60,7 @@ def _check_addon_support(spec: ClusterConfig, nodes: list[Node]) -> Iterator[str
     if requested and outdated_nodes:
         yield (
             f"the agent on {join_names(outdated_nodes)} is too old to support {join_names(requested)} (upgrade "
-            "it to the controller's version, see docs/guides/upgrade-fairlead.md)"
+            "it to the controller's version, see docs/reference/upgrade-fairlead.md)"
         )
 
 
@@ -103,5 +103,5 @@ def _check_security_support(
         feature = "support `profile: cis`" if without_firewall else "run etcd as a non-root user"
         yield (
             f"the agent on {join_names([node.name for node in outdated])} is too old to {feature} (upgrade it to "
-            "the controller's version, see docs/guides/upgrade-fairlead.md)"
+            "the controller's version, see docs/reference/upgrade-fairlead.md)"
         )

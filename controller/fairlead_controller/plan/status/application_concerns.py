@@ -94,7 +94,7 @@ def check_control_plane_size(facts: ClusterFacts) -> Iterator[Concern]:
             "control-plane",
             f"Cluster {facts.cluster.name} has {len(claims)} servers, but only one control plane node.",
             "If that server fails, no pod is replaced, and no site can restart on another server.",
-            "Set spec.controlPlane.count to 3, and run `fairlead apply`. See docs/guides/high-availability.md.",
+            "Set spec.controlPlane.count to 3, and run `fairlead apply`. See docs/reference/high-availability.md.",
         )
 
 

@@ -29,7 +29,7 @@ def check_cni_present(facts: HealthFacts) -> Iterator[Concern]:
             CNI,
             f"Cluster {state.cluster.name} awaits a CNI plugin, so its nodes are not Ready and pods cannot start.",
             "The spec sets `network.plugin: none`.",
-            "Install a CNI with spec.charts, spec.manifests, Helm or kubectl. See docs/guides/networking.md.",
+            "Install a CNI with spec.charts, spec.manifests, Helm or kubectl. See docs/reference/networking.md.",
         )
     elif names:
         reason = f"Pods cannot start on {join_names(names)} until the CNI plugin is configured."

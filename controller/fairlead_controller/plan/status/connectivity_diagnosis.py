@@ -84,7 +84,7 @@ _FAULTS_BY_KIND = {
         "The etcd database is full. The agent checks every minute for space that it can reclaim.",
         "etcd on {nodes} accepts writes again.",
         "Delete unneeded Kubernetes objects, or raise etcd's `quota-backend-bytes` in the spec (see "
-        "docs/guides/disaster-recovery.md).",
+        "docs/reference/disaster-recovery.md).",
     ),
     CONFIGURATION: _FaultType(
         catalog.COREDNS,

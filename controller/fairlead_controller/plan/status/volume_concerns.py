@@ -71,7 +71,7 @@ def check_backups(facts: ClusterFacts) -> Iterator[Concern]:
             remedy = f"Run `fairlead volume backup {claims[0]} --cluster {cluster}` to create and verify a backup."
             if problem is BackupProblem.SEPARATE:
                 cause = "One freeze for all volumes would take too long. A database may not start from these backups."
-                remedy = "Shorten the freeze, or allow a longer one. See docs/guides/volume-backups.md."
+                remedy = "Shorten the freeze, or allow a longer one. See docs/reference/volume-backups.md."
             elif first.operation and first.operation.is_running:
                 remedy = f"Run `fairlead volume ls --cluster {cluster}` to follow {first.operation.subject}."
             yield Concern((), VOLUME_BACKUP, reason, cause, remedy)

@@ -37,7 +37,7 @@ def find_ineffective_options(spec: ClusterSpec) -> Iterator[Problem]:
             yield Problem(
                 f"spec.components.{KUBELET}.args.{flag}",
                 f"--{flag}={options.args[flag]} has no effect on existing nodes, because a kubelet sets labels only "
-                "when it registers. Use `labels` in spec.pools instead (see docs/guides/node-pools.md).",
+                "when it registers. Use `labels` in spec.pools instead (see docs/reference/node-pools.md).",
             )
 
 

@@ -43,7 +43,7 @@ def wait_for_server(state: ClusterState, phased: PhasedOperation) -> Iterator[St
         yield _wait(
             "",
             PLACEMENT,
-            f"waiting for an agent upgrade on {join_names(outdated)} (see docs/guides/upgrade-fairlead.md)",
+            f"waiting for an agent upgrade on {join_names(outdated)} (see docs/reference/upgrade-fairlead.md)",
         )
     elif not survivors and not claim_new_members(state):
         selector = state.cluster.spec.spec.control_plane

@@ -179,7 +179,7 @@ def _check_cluster(state: ClusterState, verb: str) -> None:
     if outdated := [node.name for node in nodes if not restore_members.supports_restore(node)]:
         raise Refused(
             f"{subject}: the agent on {join_names(outdated)} is too old.",
-            "Upgrade the agent to the controller's version (see docs/guides/upgrade-fairlead.md).",
+            "Upgrade the agent to the controller's version (see docs/reference/upgrade-fairlead.md).",
             reason=Reason.AGENT_TOO_OLD,
         )
 

@@ -187,5 +187,5 @@ def check_forwarding(context: PreflightContext) -> Iterator[PreflightIssue]:
         yield build_error(
             f"The firewall drops traffic from pods (chain {', '.join(context.inspection.dropping_chains)}), and this "
             "version of the agent does not add rules to allow it.",
-            "Upgrade the agent to the controller's version (see docs/guides/upgrade-fairlead.md).",
+            "Upgrade the agent to the controller's version (see docs/reference/upgrade-fairlead.md).",
         )

@@ -44,7 +44,7 @@ def check_kubelet_directories(context: PreflightContext) -> Iterator[PreflightIs
     if not context.inspection.kubelet_folders_known:
         yield build_error(
             f"Cannot determine whether pods store files inside {_KUBELET_IMAGE_PHRASE}. Any such files would be lost.",
-            "Upgrade the agent so that it can check (see docs/guides/upgrade-fairlead.md). "
+            "Upgrade the agent so that it can check (see docs/reference/upgrade-fairlead.md). "
             f"If Docker does not use overlay storage, check manually with `docker diff {get_container_name(KUBELET)}`.",
         )
     for directory in context.inspection.kubelet_folders:
