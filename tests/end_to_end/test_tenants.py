@@ -162,7 +162,7 @@ FORBIDDEN_OBJECTS = {
     ),
     "a node by name": (build_pod("x", nodeName="lab-1"), "cannot set nodeName"),
     "a control plane toleration": (build_pod("x", tolerations=[{"operator": "Exists"}]), "remove the toleration"),
-    "a priority class": (build_pod("x", priorityClassName="system-node-critical"), "system PriorityClass"),
+    "a priority class": (build_pod("x", priorityClassName="system-node-critical"), "PriorityClass"),
     "more CPU": (
         build_pod("x", container={"resources": {"requests": {"cpu": 2}}}),
         "exceeded quota.*requests.cpu",

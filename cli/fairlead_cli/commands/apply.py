@@ -30,11 +30,11 @@ from fairlead_cli.framework.options import (
     run_with_client,
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_document
-from fairlead_cli.framework.prompts import is_interactive, require_consent
+from fairlead_cli.framework.prompts import can_prompt, require_consent
 from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.console import colorize, print_err
-from fairlead_cli.render.findings import format_findings, has_errors
+from fairlead_cli.render.findings import format_findings
 from fairlead_cli.render.impacts import format_impacts
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_data_deletions, format_upgrade
@@ -44,11 +44,11 @@ from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 
 EXAMPLES = format_examples(
-    "fairlead apply -f cluster.yaml",
-    "fairlead apply -f cluster.yaml --pin 3-1f9ac2e0     # apply only the plan that you reviewed",
-    "fairlead apply -f cluster.yaml --no-wait",
-    "fairlead apply -f cluster.yaml --skip-check memory  # ignore a failed preflight check",
-    "fairlead apply -f cluster.yaml --chart-hooks run    # also run a removed chart's delete hooks",
+    "fairlead apply                      # read ./cluster.yaml",
+    "fairlead apply --pin 3-1f9ac2e0     # apply only the plan that you reviewed",
+    "fairlead apply -f staging.yaml --no-wait",
+    "fairlead apply --skip-check memory  # ignore a failed preflight check",
+    "fairlead apply --chart-hooks run    # also run a removed chart's delete hooks",
 )
 
 Response = clusters_pb2.ApplyClusterResponse
@@ -90,8 +90,8 @@ def apply(
 
     If the spec needs new images, the command first obtains them in the way that `fairlead install` did on this machine.
 
-    On a terminal and without --pin, the command prompts before it removes nodes, deletes data, uninstalls a Helm
-    release or starts a minor upgrade.
+    If stdin is a terminal, the command prompts before it deletes data, backups, objects or tenants, removes nodes,
+    uninstalls a Helm release or starts a minor upgrade. --yes and --pin skip the prompt.
 
     With `spec.upgrades.pauseBeforeFinalize`, the command exits with code 0 when a minor upgrade pauses for approval.
 
@@ -101,12 +101,12 @@ def apply(
         plan = print_plan(context, file, skip_checks, output, chart_hooks)
         if pin not in ("", plan.pin):
             raise Refused(f"The current plan does not match --pin {pin}.", f"Review it, then use `--pin {plan.pin}`.")
-        raise typer.Exit(int(has_errors([item for item in plan.findings if item.check not in (skip_checks or ())])))
+        return
     run = OperationRun(context, wait, output)
     request = clusters_pb2.ApplyClusterRequest(
         source=read_source(file), pin=pin, skip_checks=skip_checks, chart_hooks=chart_hooks or ""
     )
-    prompts = is_interactive() and not (yes or pin)
+    prompts = can_prompt() and not (yes or pin)
     if prompts:
         request.pin = _confirm_plan(_fetch_plan(run, request))
     try:
@@ -167,8 +167,8 @@ def _confirm_plan(plan: ClusterPlan) -> str:
         effects.append(f"Kubernetes is upgraded to {plan.upgrade.to_version}.")
     if plan.unchanged or not effects:
         return ""
-    print_err("\n".join(("These effects may not be reversible:", *(f"  - {effect}" for effect in effects), "")))
-    require_consent(f"Apply the spec to cluster {get_short_name(plan.cluster)}?")
+    lines = ("These effects may not be reversible:", *(f"  - {effect}" for effect in effects), "")
+    require_consent("\n".join((*lines, f"Apply the spec to cluster {get_short_name(plan.cluster)}?")))
     return str(plan.pin)
 
 

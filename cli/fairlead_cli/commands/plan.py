@@ -25,17 +25,17 @@ from fairlead_cli.framework.options import (
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.missing_images import format_missing_images
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.render.plans import format_plan, has_changes
+from fairlead_cli.render.plans import format_plan, has_changes, is_blocked
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError
 
 EXIT_HAS_CHANGES = 2
 EXAMPLES = format_examples(
-    "fairlead plan -f cluster.yaml",
-    "fairlead plan -f cluster.yaml -o json | jq .pin",
-    "fairlead plan -f cluster.yaml -o json | jq '[.missing_images.images[].size_bytes] | add'",
-    "fairlead plan -f cluster.yaml --skip-check removed-apis",
-    "fairlead plan -f cluster.yaml > /dev/null || test $? -eq 2  # fail only on errors",
+    "fairlead plan                    # read ./cluster.yaml",
+    "fairlead plan -f staging.yaml --details",
+    "fairlead plan -o json | jq .spec_changes",
+    "fairlead plan --skip-check removed-apis",
+    "fairlead plan || test $? -eq 2   # fail only on errors",
 )
 
 app = create_command_app()
@@ -54,12 +54,15 @@ def plan(
         ),
     ] = None,
     chart_hooks: ChartHooksOption = None,
+    details: Annotated[
+        bool, typer.Option("--details", help="List the steps of each node instead of a summary.")
+    ] = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Preview the changes that a spec would make (dry run).
 
-    Shows the difference (diff) between the spec and the cluster without changing anything. Also reports the images that
-    nodes need to pull, with their size if they are in the fleet's registry.
+    Shows each changed field with its old and new value (diff), then outages and data loss, and then the work on the
+    nodes, including the images that they need to pull.
 
     For a minor upgrade of Kubernetes, the plan lists the phases, the point of no return, the waves and the evicted
     pods. The command fails if an upgrade check finds a problem, such as a removed API that is still in use.
@@ -67,16 +70,21 @@ def plan(
     The output ends with a `fairlead apply` command that applies exactly this plan, or fails if the cluster has changed
     since.
 
-    Exit codes: 0 if there are no changes, 2 if there are changes, 1 on error.
+    Exit codes: 0 if there are no changes, 2 if there are changes, 1 on an error or a failed preflight check.
     """
-    if has_changes(print_plan(context, file, skip_checks, output, chart_hooks)):
+    if has_changes(print_plan(context, file, skip_checks, output, chart_hooks, details)):
         raise typer.Exit(EXIT_HAS_CHANGES)
 
 
 def print_plan(
-    context: typer.Context, file: str, skip_checks: list[str] | None, output: OutputFormat, chart_hooks: str | None
+    context: typer.Context,
+    file: str,
+    skip_checks: list[str] | None,
+    output: OutputFormat,
+    chart_hooks: str | None,
+    by_node: bool = False,
 ) -> clusters_pb2.PlanClusterResponse:
-    """Request, print and return the plan for a spec file."""
+    """Request, print and return the plan for a spec file. Exit with code 1 if a check has failed."""
     source = read_source(file)
 
     async def fetch_plan(client: Client) -> tuple[clusters_pb2.PlanClusterResponse, MissingImagesResult]:
@@ -94,10 +102,14 @@ def print_plan(
     images = format_missing_images(missing.response, missing.reason, file, program, with_advice=not has_remedy)
     fields = to_plain(response)
     data = {"data_deletions": fields["data_deletions"], **fields, "missing_images": missing.document}
-    print_result(output, data, lambda: format_plan(response, file, program, images, skip_checks or (), chart_hooks))
+    print_result(
+        output, data, lambda: format_plan(response, file, program, images, skip_checks or (), chart_hooks, by_node)
+    )
     report_free_nodes(
         context, get_short_name(response.cluster), source.spec_yaml, {move.node for move in response.moves}
     )
+    if is_blocked(response, skip_checks or ()):
+        raise typer.Exit(1)
     return response
 
 

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import stat
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeVar
 
 import typer
 
 from fairlead_cli.framework.options import BARE_YES
 from fairlead_wire.errors import Invalid
+from fairlead_wire.util.terminal_text import escape_controls
 
 T = TypeVar("T")
 
@@ -52,14 +56,27 @@ def confirm_by_name(kind: str, name: str, yes: str, action: str, purpose: str = 
         )
 
 
+def can_prompt() -> bool:
+    """Return whether a user can answer a prompt. A deletion prompts such a user, even if the output is redirected."""
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
 def is_interactive() -> bool:
     """Return whether a user is at a terminal. Commands that were released without a prompt ask only such a user."""
-    return sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
+    return can_prompt() and sys.stderr.isatty()
 
 
 def ask(question: str) -> bool | None:
     """Prompt for yes or no. Return None if the input has ended, as in a script."""
+    _repeat_on_terminal(f"{question} [y/N]: ")
     return run_prompt(lambda: typer.confirm(question, err=True), None)
+
+
+def _repeat_on_terminal(prompt: str) -> None:
+    """Show a prompt on the terminal if stderr is a file. The reader of a pipe, such as `tee`, shows it already."""
+    with suppress(OSError):
+        if can_prompt() and not sys.stderr.isatty() and not stat.S_ISFIFO(os.fstat(sys.stderr.fileno()).st_mode):
+            os.write(sys.stdin.fileno(), escape_controls(prompt).encode())
 
 
 def require_consent(question: str, option: str = "--yes") -> None:
@@ -72,5 +89,5 @@ def require_consent(question: str, option: str = "--yes") -> None:
 
 def confirm_on_terminal(question: str, yes: bool) -> None:
     """Require consent to an irreversible step from a user at a terminal, but not from a script."""
-    if not yes and is_interactive():
+    if not yes and can_prompt():
         require_consent(question)

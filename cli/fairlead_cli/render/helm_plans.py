@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.render.console import colorize
+from fairlead_cli.render.moves import colorize_by_sign
 
-_COLORS = {"+": "green", "-": "red", "~": "yellow"}
 _SIGNS = {"install": "+", "uninstall": "-"}
 _MAX_LINES = 12
 
@@ -15,7 +15,7 @@ _MAX_LINES = 12
 def format_helm_release_plans(plans: Sequence[clusters_pb2.ReleasePlan]) -> list[str]:
     """Return the section of a plan with each release's command, objects and hooks, or no lines if none changes."""
     lines = [line for plan in plans for line in _format_release(plan)]
-    return ["", f"  {colorize('Helm releases', 'bold')}", *lines] if lines else []
+    return ["", colorize("Helm releases:", "bold"), *lines] if lines else []
 
 
 def list_uninstalled_helm_releases(plans: Sequence[clusters_pb2.ReleasePlan]) -> list[str]:
@@ -25,11 +25,11 @@ def list_uninstalled_helm_releases(plans: Sequence[clusters_pb2.ReleasePlan]) ->
 
 def _format_release(plan: clusters_pb2.ReleasePlan) -> Iterator[str]:
     sign = _SIGNS.get(plan.action, "~")
-    yield f"    {colorize(f'{sign} {plan.release}', _COLORS[sign])}  {_describe_action(plan)}"
+    yield f"    {colorize_by_sign(f'{sign} {plan.release}')}  {_describe_action(plan)}"
     # Deletions are never hidden.
     hidden = [index for index, line in enumerate(plan.changes) if not line.startswith("-")][_MAX_LINES:]
     visible = (line for index, line in enumerate(plan.changes) if index not in hidden)
-    yield from (f"        {colorize(line, _COLORS.get(line[:1], ''))}" for line in visible)
+    yield from (f"        {colorize_by_sign(line)}" for line in visible)
     if hidden:
         yield f"        … and {len(hidden)} more (use -o json to show all)"
     yield from (f"        hook {hook}" for hook in plan.hooks)

@@ -13,7 +13,7 @@ from fairlead_controller.model.cluster_state import Cluster, ImagePins
 from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.desired.image_pins import ImageLookup, is_build_served
-from fairlead_controller.plan.status.spec_changes import IMAGES, list_changed_paths
+from fairlead_controller.plan.status.spec_changes import DEFAULTS, IMAGES, list_changed_paths
 from fairlead_controller.store.port import Repositories, RevisionSummary, Store
 from fairlead_wire.images.references import normalize_reference
 
@@ -80,7 +80,7 @@ def _is_update(repositories: Repositories, name: str, number: int) -> bool:
     after = repositories.clusters.get(name, number)
     if before is None or after is None or before.edition != after.edition:
         return False
-    return set(list_changed_paths(before, after)) <= {IMAGES, "spec.kubernetes"}
+    return set(list_changed_paths(before, after)) <= {IMAGES, DEFAULTS, "spec.kubernetes"}
 
 
 def _is_pinned(images: PlatformImages, pinned: Mapping[str, str]) -> bool:

@@ -22,6 +22,8 @@ class ImpactKind(StrEnum):
     ACCESS_REMAINS = "access-remains"
     SEVERAL_DEFAULT_CLASSES = "several-default-classes"
     DATA_DELETED = "data-deleted"
+    OBJECT_DELETED = "object-deleted"
+    TENANT_DELETED = "tenant-deleted"
     OBJECT_KEPT = "object-kept"
     DATA_STRANDED = "data-stranded"
     POD_STRANDED = "pod-stranded"

@@ -12,7 +12,15 @@ from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_local_time, get_short_name
 
 MAX_LISTED_CHANGES = 3
-_LOSS_IMPACTS = ("data-deleted", "data-stranded", "crd-fields-lost", "values-replaced", "protection-removed")
+_LOSS_IMPACTS = (
+    "data-deleted",
+    "object-deleted",
+    "tenant-deleted",
+    "data-stranded",
+    "crd-fields-lost",
+    "values-replaced",
+    "protection-removed",
+)
 
 
 def format_history(revisions: Sequence[clusters_pb2.Revision]) -> str:
@@ -53,8 +61,9 @@ def format_rollback(preview: rollbacks_pb2.RollbackPreview) -> str:
     lines = [
         f"Roll back cluster {colorize(name, 'bold')} from revision {plan.base_revision} to revision "
         f"{preview.target_revision}",
-        f"Changes: {', '.join(preview.changes)}",
     ]
+    if not plan.spec_changes:  # an older controller
+        lines.append(f"Changes: {', '.join(preview.changes)}")
     if preview.from_version != preview.to_version:
         note = " (cancels the upgrade)" if preview.cancels_upgrade else ""
         lines.append(f"Kubernetes: {preview.from_version} → {preview.to_version}{note}")

@@ -18,7 +18,7 @@ from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.helm_releases import read_chart, read_helm_releases
 from fairlead_controller.plan.rollout.helm_changes import list_changed_helm_releases
-from fairlead_controller.plan.status.spec_changes import list_changed_paths
+from fairlead_controller.plan.status.spec_changes import DEFAULTS, IMAGES, list_changed_paths
 from fairlead_controller.plan.validation.helm_rules import (
     HOOKS_NEXT_STEP,
     check_held_helm_releases,
@@ -126,7 +126,8 @@ def _to_problems(lines: Iterable[str]) -> list[Problem]:
 
 def _changes_more_than_charts(plan: Plan) -> bool:
     paths = list_changed_paths(plan.previous, plan.state.cluster) if plan.previous else ()
-    return any(not path.startswith(("spec.charts", "images", CHART_FILE_PREFIX, RELEASE_FILE_PREFIX)) for path in paths)
+    prefixes = ("spec.charts", CHART_FILE_PREFIX, RELEASE_FILE_PREFIX)
+    return any(path not in (IMAGES, DEFAULTS) and not path.startswith(prefixes) for path in paths)
 
 
 def _add_remarks(review: HelmReleaseReview, release: HelmRelease, preview: HelmReleasePreview) -> None:

@@ -30,11 +30,13 @@ from fairlead_controller.plan.impact import (
     tenant_capacity,
     tenants,
 )
+from fairlead_controller.plan.impact.data_loss import list_pruned_objects
 from fairlead_controller.plan.impact.nodes import describe_stranded_data
-from fairlead_controller.plan.impact.protections import list_removed_protections
+from fairlead_controller.plan.impact.protections import list_deleted_tenants, list_removed_protections
 from fairlead_controller.plan.impact_check import ImpactCheck
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
+from fairlead_controller.plan.status.spec_changes import list_spec_changes
 from fairlead_controller.spec.own_security_files import list_dropped_keys
 from fairlead_wire.errors import FairleadError
 
@@ -64,6 +66,8 @@ async def find_impacts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
     impacts = [
         *(impact for result in results for impact in result),
         *list_removed_protections(plan.previous, plan.state.cluster),
+        *list_deleted_tenants(plan.previous, plan.state.cluster),
+        *list_pruned_objects(plan.state),
         *list_dropped_keys(plan.previous, plan.state.cluster),
         *pools.list_eviction_impacts(plan.previous, plan.state.cluster, plan.state.fleet),
         *reboot_window.list_impacts(plan.previous, plan.state.cluster, plan.state.fleet),
@@ -73,6 +77,16 @@ async def find_impacts(deps: ApiDependencies, plan: Plan) -> Sequence[Impact]:
         *tenants.find_tls_secrets_in_manifests(plan.state.cluster, desired_objects),
     ]
     return sorted(dict.fromkeys(impacts), key=lambda impact: not impact.outage)
+
+
+def build_spec_change_messages(plan: Plan) -> list[clusters_pb2.SpecChange]:
+    """Return the API messages of a plan's changed fields and files."""
+    changes = () if plan.unchanged else list_spec_changes(plan.previous, plan.state.cluster)
+    return [
+        clusters_pb2.SpecChange(path=change.path, action=change.action, old_value=old, new_value=new)
+        for change in changes
+        for old, new in [change.format_values()]
+    ]
 
 
 def build_plan_impact_message(impact: Impact) -> clusters_pb2.Impact:

@@ -23,7 +23,11 @@ from fairlead_controller.api.actions.export_cluster import export_cluster
 from fairlead_controller.api.actions.helm_review import review_helm_releases
 from fairlead_controller.api.actions.kubeconfigs import issue_kubeconfig
 from fairlead_controller.api.actions.pausing import set_rollout_paused
-from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, find_impacts
+from fairlead_controller.api.actions.plan_impact import (
+    build_plan_impact_message,
+    build_spec_change_messages,
+    find_impacts,
+)
 from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.spec_sources import parse_next_revision, parse_source
 from fairlead_controller.api.actions.upgrade_review import UpgradeReview, review_upgrade
@@ -271,6 +275,7 @@ def _build_plan_response(
     return clusters_pb2.PlanClusterResponse(
         cluster=format_resource_name(CLUSTERS, plan.cluster),
         base_revision=plan.base_revision,
+        spec_changes=build_spec_change_messages(plan),
         unchanged=plan.unchanged,
         moves=[
             build_move_message(

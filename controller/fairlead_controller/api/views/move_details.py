@@ -20,6 +20,7 @@ from fairlead_controller.plan.rollout.pruning import (
     is_job_replaced,
     list_cascading_objects,
 )
+from fairlead_controller.plan.status.spec_changes import hide_secret_argument
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec
 from fairlead_wire.protocol.task import TaskSpec
@@ -66,7 +67,7 @@ def _diff_task(old: TaskSpec, new: TaskSpec) -> Iterator[str]:
     """Yield a line for each difference between two versions of a component's container spec."""
     if old.image != new.image:
         yield f"~ image {old.image} → {new.image}"
-    yield from _diff_list("argument", old.args, new.args)
+    yield from map(hide_secret_argument, _diff_list("argument", old.args, new.args))
     yield from _diff_list("variable", _list_variables(old), _list_variables(new))
     if any(variable.name == STAMP_VARIABLE for variable in set(old.env) ^ set(new.env)):
         yield "restart to load the rotated CAs or keys"

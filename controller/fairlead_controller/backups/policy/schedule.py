@@ -64,23 +64,40 @@ def list_schedule_impacts(previous: Cluster | None, candidate: Cluster) -> tuple
     """Return the plan's notices that a revision enables, changes or disables a schedule of an existing cluster."""
     if previous is None:
         return ()
+    snapshots = get_schedule(previous), get_schedule(candidate)
+    volumes = get_volume_schedule(previous), get_volume_schedule(candidate)
     messages = (
-        _describe_change(get_schedule(previous), get_schedule(candidate)),
-        _describe_volume_change(get_volume_schedule(previous), get_volume_schedule(candidate)),
+        (ImpactKind.BACKUP_SCHEDULE_CHANGED, _describe_change(*snapshots)),
+        (ImpactKind.BACKUP_SCHEDULE_CHANGED, _describe_volume_change(*volumes)),
+        (ImpactKind.DATA_DELETED, _describe_snapshot_deletion(*snapshots)),
+        (ImpactKind.DATA_DELETED, _describe_volume_deletion(*volumes)),
     )
-    subject = f"cluster/{candidate.name}"
-    return tuple(Impact(ImpactKind.BACKUP_SCHEDULE_CHANGED, subject, message) for message in messages if message)
+    return tuple(Impact(kind, f"cluster/{candidate.name}", message) for kind, message in messages if message)
+
+
+def _describe_snapshot_deletion(old: BackupSettings | None, new: BackupSettings | None) -> str:
+    keeps_fewer = old is not None and new is not None and new.retention < old.retention
+    return "Older scheduled snapshots will be deleted." if keeps_fewer else ""
+
+
+def _describe_volume_deletion(old: VolumeBackupSettings | None, new: VolumeBackupSettings | None) -> str:
+    if new is None:
+        return ""
+    if old is None:
+        return "Volume backups that are older than the retention will be deleted, including manual ones."
+    counts = zip((old.retention, *old.kept_periods), (new.retention, *new.kept_periods), strict=True)
+    keeps_fewer = any(after < before for before, after in counts)
+    return "Older volume backups will be deleted, including manual ones." if keeps_fewer else ""
 
 
 def _describe_volume_change(old: VolumeBackupSettings | None, new: VolumeBackupSettings | None) -> str:
     if new is None:
         return "Scheduled volume backups will be disabled. The existing backups are kept." if old else ""
     freeze = f"Each backup briefly freezes the pods that write to the volume, for at most {new.max_freeze_seconds} s."
-    deletion = "Older volume backups will be deleted, including manual ones."
     traffic = f"Verification will download {new.weekly_verify_percent}% of each repository per week, and all new data."
     if old is None:
         schedule = _describe_volume_schedule(new)
-        return f"Scheduled volume backups will be enabled: {schedule}. {freeze} {deletion} {traffic}"
+        return f"Scheduled volume backups will be enabled: {schedule}. {freeze} {traffic}"
     change = (
         f"The volume backup schedule will change from {_describe_volume_schedule(old)} "
         f"to {_describe_volume_schedule(new)}."
@@ -90,7 +107,6 @@ def _describe_volume_change(old: VolumeBackupSettings | None, new: VolumeBackupS
     has_new_times = (old.interval_seconds, old.daily_window) != (new.interval_seconds, new.daily_window)
     applies = {
         change: has_new_times or old_counts != new_counts,
-        deletion: any(after < before for before, after in zip(old_counts, new_counts, strict=True)),
         f"The freeze limit of volume backups will change. {freeze}": old.max_freeze_seconds != new.max_freeze_seconds,
         traffic: old.weekly_verify_percent != new.weekly_verify_percent,
     }
@@ -115,10 +131,7 @@ def _describe_change(old: BackupSettings | None, new: BackupSettings | None) -> 
         )
     if (old.interval_seconds, old.retention) == (new.interval_seconds, new.retention):
         return ""
-    deletion = " Older scheduled snapshots will be deleted." if new.retention < old.retention else ""
-    return (
-        f"The etcd snapshot schedule will change from {_describe_schedule(old)} to {_describe_schedule(new)}.{deletion}"
-    )
+    return f"The etcd snapshot schedule will change from {_describe_schedule(old)} to {_describe_schedule(new)}."
 
 
 def _describe_schedule(schedule: BackupSettings) -> str:

@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fairlead_controller.model.cluster_state import ClusterState
+from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.k8s_objects import Document, is_custom
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_controller.plan.rollout.pruning import find_cascading_parent, list_cascading_objects
@@ -14,7 +16,13 @@ from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.kubernetes.helm_releases import get_helm_release
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
-from fairlead_wire.kubernetes.prune_rules import PRUNE, allows_data_deletion, deletes_claims, describe_data
+from fairlead_wire.kubernetes.prune_rules import (
+    PRUNE,
+    REMOVED_FROM_MANIFESTS,
+    allows_data_deletion,
+    deletes_claims,
+    describe_data,
+)
 from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.object_targets import HelmTarget
 
@@ -41,6 +49,18 @@ def list_data_deletions(state: ClusterState) -> list[DataDeletion]:
             for deletion in _list_deletions_on_node(node_diff)
         )
     )
+
+
+def list_pruned_objects(state: ClusterState) -> list[Impact]:
+    """Return one warning about the objects that a planned change deletes because they left the user's manifests."""
+    names: dict[str, None] = {}
+    for node_diff in compute_cluster_diff(state).staying:
+        requested = {removal.key for removal in node_diff.current.removals}
+        for removal in node_diff.reconfigured_assignment.removals:
+            if removal.reason == REMOVED_FROM_MANIFESTS and removal.key not in requested:
+                names[removal.name] = None
+    message = f"Objects that were removed from the manifests are deleted: {join_names(list(names))}."
+    return [Impact(ImpactKind.OBJECT_DELETED, f"cluster/{state.cluster.name}", message)] if names else []
 
 
 def find_unsafe_deletions(state: ClusterState) -> list[Problem]:

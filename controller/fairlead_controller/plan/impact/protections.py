@@ -101,17 +101,23 @@ def list_removed_protections(old: Cluster | None, new: Cluster) -> Iterator[Impa
     yield from (Impact(ImpactKind.PROTECTION_REMOVED, f"cluster/{new.name}", message) for message in messages)
 
 
+def list_deleted_tenants(old: Cluster | None, new: Cluster) -> Iterator[Impact]:
+    """Yield a warning for each tenant that a revision deletes."""
+    for name in sorted(old.spec.spec.tenants.keys() - new.spec.spec.tenants.keys()) if old else ():
+        yield Impact(
+            ImpactKind.TENANT_DELETED,
+            f"tenant/{name}",
+            f"Tenant {name} is deleted. Its members, credentials and SSO group roles are revoked, and an undo does not "
+            "restore them.",
+        )
+
+
 def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
     """Return a note for each gap in the isolation of tenants that a revision opens, and for a new restriction."""
     reported = set(_list_tenant_gaps(old)) if old else set()
     notes = [note for note in _list_tenant_gaps(new) if note not in reported]
     if old is None:
         return notes
-    if deleted := sorted(old.spec.spec.tenants.keys() - new.spec.spec.tenants.keys()):
-        notes.append(
-            "The members, credentials and SSO group roles of these tenants are revoked, and an undo does not restore "
-            f"them: {join_names(deleted)}."
-        )
     remaining = sorted(
         name
         for name, tenant in new.spec.spec.tenants.items()

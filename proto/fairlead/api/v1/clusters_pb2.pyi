@@ -847,6 +847,7 @@ class PlanClusterResponse(_message.Message):
     RELEASES_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     KUBERNETES_VERSION_FIELD_NUMBER: _builtins.int
+    SPEC_CHANGES_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     base_revision: _builtins.int
@@ -897,6 +898,10 @@ class PlanClusterResponse(_message.Message):
     def images(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The references of the images that the planned revision needs, by name, such as `etcd`."""
 
+    @_builtins.property
+    def spec_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SpecChange]:
+        """The differences from the current revision. For a new cluster, the fields that the spec sets."""
+
     def __init__(
         self,
         *,
@@ -915,14 +920,51 @@ class PlanClusterResponse(_message.Message):
         releases: _abc.Iterable[Global___ReleasePlan] | None = ...,
         images: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         kubernetes_version: _builtins.str = ...,
+        spec_changes: _abc.Iterable[Global___SpecChange] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "images", b"images", "impacts", b"impacts", "kubernetes_version", b"kubernetes_version", "moves", b"moves", "notes", b"notes", "pin", b"pin", "releases", b"releases", "unchanged", b"unchanged", "upgrade", b"upgrade", "waves", b"waves"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "images", b"images", "impacts", b"impacts", "kubernetes_version", b"kubernetes_version", "moves", b"moves", "notes", b"notes", "pin", b"pin", "releases", b"releases", "spec_changes", b"spec_changes", "unchanged", b"unchanged", "upgrade", b"upgrade", "waves", b"waves"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PlanClusterResponse: _TypeAlias = PlanClusterResponse  # noqa: Y015
+
+@_typing.final
+class SpecChange(_message.Message):
+    """A changed field of the spec, or a changed file that the spec refers to."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    ACTION_FIELD_NUMBER: _builtins.int
+    OLD_VALUE_FIELD_NUMBER: _builtins.int
+    NEW_VALUE_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """The path of a field, such as `spec.tenants.shop.memory`, or of a file. `[]` stands for an entry of a list. The path
+    is `images` for new image builds, and `defaults` for the defaults of a newer version of Fairlead.
+    """
+    action: _builtins.str
+    """`add`, `change` or `remove`."""
+    old_value: _builtins.str
+    """The previous value, for display. Secrets are hidden, and long values are shortened. Empty if unset, and for files."""
+    new_value: _builtins.str
+    """The new value, in the same form."""
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        action: _builtins.str = ...,
+        old_value: _builtins.str = ...,
+        new_value: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "new_value", b"new_value", "old_value", b"old_value", "path", b"path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SpecChange: _TypeAlias = SpecChange  # noqa: Y015
 
 @_typing.final
 class ReleasePlan(_message.Message):
@@ -1140,8 +1182,8 @@ class Impact(_message.Message):
     `workload-rejected`, `object-rejected`, `quota-exceeded`, `access-remains`, `several-default-classes`,
     `data-deleted`, `object-kept`, `data-stranded`, `pod-stranded`, `pods-evicted`, `backup-schedule-changed`,
     `certificates-changed`, `crd-fields-lost`, `values-replaced`, `release-conflict`, `protection-removed`,
-    `ingress-collision`, `ingress-routing-changed`, `reboot-window-changed` or `reboot-outage`. The kind is `unknown`
-    if the cluster could not be queried. Later versions can add kinds.
+    `ingress-collision`, `ingress-routing-changed`, `reboot-window-changed`, `reboot-outage`, `object-deleted` or
+    `tenant-deleted`. The kind is `unknown` if the cluster could not be queried. Later versions can add kinds.
     """
     subject: _builtins.str
     """The affected object, such as `service/shop/web`. Empty if `kind` is `unknown`."""

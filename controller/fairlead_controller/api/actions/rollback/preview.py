@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fairlead.api.v1 import clusters_pb2, rollbacks_pb2
-from fairlead_controller.api.actions.plan_impact import build_plan_impact_message
+from fairlead_controller.api.actions.plan_impact import build_plan_impact_message, build_spec_change_messages
 from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.actions.preflight import build_finding_message
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
@@ -46,7 +46,7 @@ def build_preview(
         target_revision=target_revision,
         from_version=current.spec.spec.kubernetes,
         to_version=candidate.spec.spec.kubernetes,
-        changes=() if plan.unchanged else list_changed_paths(current, candidate) or ("defaults",),
+        changes=() if plan.unchanged else list_changed_paths(current, candidate),
         plan=_build_plan_message(plan, findings, impacts),
         cancels_upgrade=find_upgrade(candidate) is not None and candidate.upgrade is None,
     )
@@ -60,6 +60,7 @@ def _build_plan_message(
     return clusters_pb2.PlanClusterResponse(
         cluster=format_resource_name(CLUSTERS, plan.cluster),
         base_revision=plan.base_revision,
+        spec_changes=build_spec_change_messages(plan),
         moves=[build_move_message(move, describe_move(move, state, desired, plan.base_edition)) for move in plan.moves],
         pin=compute_rollback_pin(plan),
         data_deletions=[
