@@ -34,8 +34,11 @@ def format_moves_by_node(moves: Iterable[clusters_pb2.Move]) -> Iterator[str]:
             yield from _format_move(move)
 
 
-def summarize_moves(moves: Sequence[clusters_pb2.Move]) -> Iterator[str]:
-    """Yield each kind of move once, with its nodes. A move's wait is shown only if no move can start."""
+def summarize_moves(moves: Sequence[clusters_pb2.Move], has_phases: bool = False) -> Iterator[str]:
+    """Yield each kind of move once, with its nodes, and the reason if no move can start.
+
+    With `has_phases`, every move waits for its phase, which is no news.
+    """
     groups = defaultdict(list)
     for move in moves:
         groups[move.action, move.component].append(move)
@@ -52,7 +55,7 @@ def summarize_moves(moves: Sequence[clusters_pb2.Move]) -> Iterator[str]:
             head = _format_head(action, ", ".join(names if component == names[0] else [component]))
             yield f"    {head}: {join_shortened(nodes)}{'  (outage)' if _has_outage(group) else ''}"
             yield from _format_details(list(dict.fromkeys(details)))
-    if moves and all(move.waits_for for move in moves):
+    if moves and not has_phases and all(move.waits_for for move in moves):
         yield f"    {colorize(moves[0].waits_for, 'dim')}"
 
 

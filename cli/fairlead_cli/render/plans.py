@@ -87,17 +87,17 @@ def format_plan_changes(plan: clusters_pb2.PlanClusterResponse, by_node: bool = 
         *format_impacts(plan.impacts),
         *(colorize(line, "red") for line in format_data_deletions(plan.data_deletions)),
     ]
+    if by_node:
+        node_work = list(format_moves_by_node(plan.moves))
+    else:
+        node_work = _format_section("Nodes:", list(summarize_moves(plan.moves, is_upgrade)))
     return [
         *_format_section("Changes:", list(_format_spec_changes(plan.spec_changes))),
         *(("", *warnings) if warnings else ()),
         *format_helm_release_plans(plan.releases),
         *_format_image_changes(_list_unshown_image_changes(plan) if is_upgrade else plan.image_changes),
         *(("", *format_upgrade(plan.upgrade)) if is_upgrade else ()),
-        *(
-            format_moves_by_node(plan.moves)
-            if by_node
-            else _format_section("Nodes:", list(summarize_moves(plan.moves)))
-        ),
+        *node_work,
         "",
         # An upgrade's waves have their own section.
         format_plan_summary(plan.moves, 0 if is_upgrade else plan.waves) if plan.moves else "No changes on the nodes.",

@@ -35,7 +35,8 @@ def test_cluster_is_created_from_join_token_to_kubeconfig(beside: ThreadedServer
 
     planned = fairlead("plan", "-f", "cluster.yaml")
     assert planned.code == 2
-    assert planned.out.startswith("Plan for cluster lab (new)\n\n  lab-1\n    + node joins the cluster\n")
+    assert planned.out.startswith("Plan for cluster lab (new)\n\nChanges:\n    + spec.kubernetes: ")
+    assert "\n    + node joins the cluster: lab-1\n" in planned.out
     command = planned.out.rstrip().splitlines()[-1].strip()
     assert re.fullmatch(r"fairlead apply -f cluster\.yaml --pin 0-[0-9a-f]{8}", command)
 

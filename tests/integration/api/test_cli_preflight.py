@@ -59,7 +59,8 @@ def test_node_check_reports_unknown_node_and_empty_fleet(fairlead: Run) -> None:
 def test_apply_is_refused_until_the_failed_check_is_fixed(beside: ThreadedServer, fairlead: Run, spec: Path) -> None:
     agent = beside.agent("lab-1", inspection=PORT_IN_USE)
     planned = fairlead("plan", "-f", "cluster.yaml")
-    assert planned.code == 2
+    assert planned.code == 1
+    assert fairlead("plan", "-f", "cluster.yaml", "--skip-check", "ports").code == 2
     assert re.search(r"1 error, 1 warning\.\n  error    ports         lab-1: .*nginx", planned.out)
     assert "\nFix the errors" in planned.out
     arguments = planned.out.rstrip().splitlines()[-1].split()[1:]

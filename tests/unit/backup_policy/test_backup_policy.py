@@ -103,11 +103,11 @@ def test_boolean_is_not_a_number(path: str, value: str) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "terms"),
     [
-        ("false", "true", ["15 s"]),
+        ("false", "true", ["15 s", "deleted"]),
         ("true", "false", ["kept"]),
-        ("true", "{retention: 3}", ["deleted"]),
+        ("true", "{retention: 3}", ["newest 3", "deleted"]),
         ("true", "{retention: 30}", ["30, 7 daily"]),
-        ("true", "{keepMonthly: 1}", ["deleted"]),
+        ("true", "{keepMonthly: 1}", ["1 monthly", "deleted"]),
         ("true", "{window: 22:00-04:00}", ["22:00-04:00 UTC"]),
         ("true", "{maxFreezeSeconds: 40}", ["40 s"]),
         ("true", "{weeklyVerifyPercent: 10}", ["10%"]),

@@ -42,6 +42,8 @@ CLAIM, PLACE, REPLACE, REMOVE, CONFIGURE = (
 PLAN_TEXT = """\
 Plan for cluster lab (currently at revision 3)
 
+Outage: The API server will be unavailable for a few seconds. Pods keep running.
+
   lab-1
     ~ kube-apiserver  (outage)
         ~ image registry.k8s.io/kube-apiserver:v1.37.2 → registry.k8s.io/kube-apiserver:v1.37.3
@@ -55,8 +57,7 @@ Plan for cluster lab (currently at revision 3)
     + etcd  image registry.k8s.io/etcd:3.7.3
         waiting for kube-apiserver on lab-1 to be healthy
 
-1 to join, 1 to add, 1 to configure, 1 to replace, 1 to remove. The API server will be unavailable for a few seconds. \
-Pods keep running.
+1 to join, 1 to add, 1 to configure, 1 to replace, 1 to remove.
 
 To apply exactly this plan, run:
 
@@ -83,7 +84,23 @@ def test_plan_matches_golden_text() -> None:
         make_move(CONFIGURE, "lab-1", "", "+ file /etc/a"),
     ]
     plan = clusters_pb2.PlanClusterResponse(cluster="clusters/lab", base_revision=3, moves=moves, pin="3-1f9ac2e0")
-    assert format_plan(plan, "my cluster.yaml") == PLAN_TEXT
+    assert format_plan(plan, "my cluster.yaml", by_node=True) == PLAN_TEXT
+
+
+def test_plan_summary_lists_equal_work_once() -> None:
+    nodes = ("web-1", "web-2")
+    moves = [
+        *(make_move(PLACE, node, component, "+ image a") for node in nodes for component in ("etcd", "kubelet")),
+        *(make_move(CONFIGURE, node, "", "~ object quota", f"- remove {node}") for node in nodes),
+    ]
+    text = format_plan(clusters_pb2.PlanClusterResponse(cluster="clusters/main", moves=moves), "cluster.yaml")
+    assert text.splitlines()[3:8] == [
+        "    + etcd, kubelet: web-1, web-2",
+        "    ~ files, certificates and objects: web-1, web-2",
+        "        ~ object quota",
+        "        - remove web-1",
+        "        - remove web-2",
+    ]
 
 
 def test_long_lists_in_a_plan_are_cut() -> None:
