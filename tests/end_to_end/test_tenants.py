@@ -370,6 +370,7 @@ def gvisor(lab):
             lambda: len(lab.get("runtimeclasses")["items"]) == len(runtimes),
             "the RuntimeClasses match Docker's runtimes",
         )
+        lab.wait_for_health()  # The agent recreates a container that Docker cannot start after its restart.
 
     configure_runtimes({"runsc": {"path": "runsc", "runtimeArgs": ["--network=host"]}})
     yield
