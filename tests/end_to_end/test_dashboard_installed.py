@@ -1,4 +1,4 @@
-"""The dashboard of an installed fleet with the quick start's site, a certificate and backups in S3.
+"""The dashboard of an installed fleet with the install guide's site, a certificate and backups in S3.
 
 FAIRLEAD_PICTURES=docs/pictures saves the README's picture.
 """
@@ -32,7 +32,7 @@ SLOW_TIMEOUT_MS = 300_000
 
 
 def publish_site(cluster, pebble):
-    """Follow the quick start, with Pebble and a zone in place of Let's Encrypt and public DNS."""
+    """Follow the install guide, with Pebble and a zone in place of Let's Encrypt and public DNS."""
     user = cluster.user
     address = cluster.address(LAB.nodes[1])
     pebble.hosts.set(SITE, address)

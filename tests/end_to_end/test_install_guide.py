@@ -1,4 +1,4 @@
-"""Follows the install and uninstall guides on a bare server that runs both the controller and a cluster."""
+"""Follows the manual installation and removal on a bare server that runs both the controller and a cluster."""
 
 from __future__ import annotations
 
@@ -27,8 +27,7 @@ from fairlead_controller.web.pages import PATHS
 from fairlead_testing.controller.browser import open_dashboard, run_web_command, wait_until_live
 from fairlead_testing.lab.workloads import eventually
 
-INSTALL_GUIDE = Path(__file__).parents[2] / "docs/getting-started/install.md"
-UNINSTALL_GUIDE = Path(__file__).parents[2] / "docs/guides/uninstall.md"
+GUIDE = Path(__file__).parents[2] / "docs/reference/manual-installation.md"
 UNINSTALL_BLOCKS = (
     "docker rm --force fairlead-agent",
     "rm -rf /etc/docker/certs.d",
@@ -38,7 +37,7 @@ UNINSTALL_BLOCKS = (
     "docker images -q",
     "docker image prune",
 )
-"""The start of each server-side block of the uninstall guide, in order. Lab servers have no systemd units."""
+"""The start of each server-side block of the manual removal, in order. Lab servers have no systemd units."""
 DATA_DIRECTORIES = (
     "/etc/docker/certs.d",
     "/etc/kubernetes",
@@ -65,9 +64,9 @@ AGENT_IMAGE = get_agent_image()
 CONTROLLER = "fairlead-controller"
 
 
-def read_guide_block(guide: Path, start: str, address: str) -> str:
+def read_guide_block(start: str, address: str) -> str:
     """Return the guide's shell block that begins with `start`, with the example IP address replaced by `address`."""
-    text = guide.read_text(encoding="utf-8").replace("192.0.2.10", address)
+    text = GUIDE.read_text(encoding="utf-8").replace("192.0.2.10", address)
     blocks = map(textwrap.dedent, re.findall(r"```sh\n(.*?)```", text, re.DOTALL))
     [block] = [block for block in blocks if block.startswith(start)]
     return block
@@ -148,20 +147,20 @@ async def visit_dashboard_pages() -> None:
 
 
 def uninstall(server: GuideServer) -> None:
-    """Run the uninstall guide's server-side commands.
+    """Run the server-side commands of the manual removal.
 
     Some data directories of a lab server are mount points. As the guide says, `rm` empties them and reports an error.
     """
     for start in UNINSTALL_BLOCKS:
-        script = read_guide_block(UNINSTALL_GUIDE, start, server.address)
+        script = read_guide_block(start, server.address)
         result = docker.try_run("exec", "-i", NODE, "sh", timeout=300, stdin=script)
         errors = [line for line in result.errors.splitlines() if not re.fullmatch(r"rm: .* resource busy", line)]
         assert errors == [], script
 
 
 def test_a_controller_in_a_container_manages_the_server_that_it_runs_on(server: GuideServer, monkeypatch) -> None:
-    server.shell(read_guide_block(INSTALL_GUIDE, "mkdir -p ~/.config/fairlead\ndocker run --rm", server.address))
-    server.shell(read_guide_block(INSTALL_GUIDE, "docker run -d --name fairlead-controller", server.address))
+    server.shell(read_guide_block("mkdir -p ~/.config/fairlead\ndocker run --rm", server.address))
+    server.shell(read_guide_block("docker run -d --name fairlead-controller", server.address))
     server.copy_context()
     eventually(server.is_controller_reachable, "the controller responds")
     ImageBuilder().load(["agent"])

@@ -30,7 +30,7 @@ LAB = Lab("rented", 4)
 FIRST, SECOND, _ = CONTROL_PLANES
 PUBLIC = network.LabAddresses(IPv4Network("198.51.100.0/24"))
 INSTALL = f"fairlead install {' '.join(CONTROL_PLANES)} --bundle fairlead.tar {INSTALL_OPTIONS}"
-QUICK_START = ROOT / "docs/getting-started/quick-start.md"
+INSTALL_GUIDE = ROOT / "docs/getting-started/install.md"
 SITE = "www.example.com"
 ZONE = "$ORIGIN example.com.\n$TTL 60\n@ SOA ns hostmaster 1 3600 600 86400 60\n@ NS ns\nns A {0}\nwww A {0}\n"
 
@@ -128,9 +128,10 @@ def test_tunnel_ends_once_the_port_is_open(user):
     check_kubeconfig(user, "other/kubeconfig")
 
 
-def test_quick_start_serves_a_volume_over_https(user, tmp_path):
+def test_install_guide_serves_a_volume_over_https(user, tmp_path):
     """The guide's commands run as written, except that Pebble and a zone replace Let's Encrypt and public DNS."""
-    commands = re.findall(r"```bash\n(.*?)```", QUICK_START.read_text(), re.DOTALL)[0].splitlines()
+    blocks = re.findall(r"```bash\n(.*?) *```", INSTALL_GUIDE.read_text(), re.DOTALL)
+    commands = [line.strip() for block in blocks for line in block.splitlines()]
     assert len(commands) <= 5
     install, _, *deploy, curl = commands
     address = get_server_address(LAB, SECOND)
@@ -152,7 +153,7 @@ def test_quick_start_serves_a_volume_over_https(user, tmp_path):
             user.run(command)
         page = user.run(f"{curl} --cacert root.crt --resolve {SITE}:443:{address}")
 
-    assert f"`{page.strip()}`" in QUICK_START.read_text()
+    assert f"`{page.strip()}`" in INSTALL_GUIDE.read_text()
     assert "https" not in user.json(INSTALL)["remaining"]
 
 

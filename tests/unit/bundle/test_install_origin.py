@@ -48,7 +48,7 @@ def site(tmp_path, monkeypatch):
 def test_install_the_lab_the_help_and_the_guides_have_one_default_version(preview, capsys):
     main(["bundle", "create", "--help"])
     texts = [capsys.readouterr().out, preview(), preview("--help"), SPEC.read_text(), load_recipes(ROOT).release]
-    pages = ("README.md", "docs/getting-started/install.md", "docs/getting-started/quick-start.md")
+    pages = ("README.md", "docs/reference/manual-installation.md", "docs/getting-started/quick-start.md")
     texts += [(ROOT / page).read_text() for page in pages]
     assert set(re.findall(r"v1\.[3-9]\d\.\d+", " ".join(texts))) == {DEFAULT_VERSION}
 

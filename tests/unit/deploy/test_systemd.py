@@ -34,8 +34,8 @@ def read_unit_command(name: str) -> list[str]:
 
 
 def read_documented_command(prefix: str) -> list[str]:
-    """Return the arguments of the install guide's command that begins with `prefix`, with continued lines joined."""
-    text = re.sub(r" *\\\n *", " ", (ROOT / "docs/getting-started/install.md").read_text(encoding="utf-8"))
+    """Return the arguments of the manual's command that begins with `prefix`, with continued lines joined."""
+    text = re.sub(r" *\\\n *", " ", (ROOT / "docs/reference/manual-installation.md").read_text(encoding="utf-8"))
     [line] = [line.strip() for line in text.splitlines() if line.strip().startswith(prefix)]
     return shlex.split(line)
 
