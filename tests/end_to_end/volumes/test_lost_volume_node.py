@@ -29,7 +29,7 @@ def lose(lab, node):
 
 
 def rejoin(lab, node):
-    """Return a forgotten server to the fleet with its disk, as docs/guides/manage-nodes.md describes."""
+    """Return a forgotten server to the fleet with its disk, as docs/reference/nodes.md describes."""
     servers.start_server(node)
     lab.join(node)
     lab.run("fleet", "confirm", "--yes")

@@ -117,8 +117,9 @@ def test_invalid_command_is_detected() -> None:
 
 def test_documented_messages_exist_in_source() -> None:
     """The messages are the code spans in each table's "Message" column, with "…" for their variable parts."""
-    page = (ROOT / "docs/guides/troubleshooting.md").read_text(encoding="utf-8")
-    tables = re.findall(r"^\| Message \|.*\n((?:\|.*\n)+)", page, re.MULTILINE)
+    pages = ("docs/guides/troubleshooting.md", "docs/reference/diagnostics.md")
+    contents = "\n".join((ROOT / page).read_text(encoding="utf-8") for page in pages)
+    tables = re.findall(r"^\| Message \|.*\n((?:\|.*\n)+)", contents, re.MULTILINE)
     cells = [row.split("|")[1] for table in tables for row in table.splitlines()]
     documented = [message for cell in cells for message in re.findall("`([^`]+)`", cell)]
     assert len(documented) > 20
