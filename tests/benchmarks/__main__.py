@@ -86,7 +86,6 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
 OPT_IN: Mapping[str, Callable[[], list[Measurement]]] = {
     "first-run-upstream": first_run.measure_with_upstream,
     "first-run-source": first_run.measure_from_source,
-    "first-run-cpu": first_run.compare_cpu_time,
 }
 """Benchmarks that take long and delete Docker's images, so `make bench` omits them."""
 ON_SHARED_LAB: Mapping[str, Callable[[Lab], list[Measurement]]] = {

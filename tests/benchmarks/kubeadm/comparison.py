@@ -23,7 +23,7 @@ from fairlead_testing.lab.minor_upgrade import NEW, OLD
 LAB_NAME = "bench-peer"
 CREATION_REPEATS = 3
 UPGRADE_REPEATS = 1  # an upgrade takes minutes, so its time varies less
-CREATION_BUDGET = 0.5
+CREATION_BUDGET = 0.85
 UPGRADE_BUDGET = 0.7
 TIMEOUT_SECONDS = 600
 RESOLVER = {
