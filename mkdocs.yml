@@ -48,11 +48,14 @@ nav:
           - reference/configuration.md
           - reference/docker.md
       - Clusters:
+          - reference/manual-installation.md
+          - reference/nodes.md
           - reference/node-pools.md
           - reference/high-availability.md
           - reference/configure-components.md
           - reference/container-runtimes.md
           - reference/addons.md
+          - reference/charts.md
           - reference/manifests.md
           - reference/images.md
       - Networking:
@@ -64,12 +67,16 @@ nav:
       - Operations:
           - reference/upgrades.md
           - reference/upgrade-fairlead.md
+          - reference/backups.md
           - reference/volume-backups.md
           - reference/disaster-recovery.md
           - reference/controller.md
           - reference/monitoring.md
+          - reference/diagnostics.md
+          - reference/reliability.md
       - Security:
           - reference/access.md
+          - reference/tenants.md
           - reference/security.md
           - reference/certificates.md
           - reference/permissions.md

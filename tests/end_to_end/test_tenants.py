@@ -1,4 +1,4 @@
-"""The rules of docs/guides/tenants.md: each forbidden tenant action fails for the documented reason, and each allowed
+"""The rules of docs/reference/tenants.md: each forbidden action fails for the documented reason, and each allowed
 action works.
 """
 
