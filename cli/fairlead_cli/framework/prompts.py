@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import stat
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -57,7 +56,7 @@ def confirm_by_name(kind: str, name: str, yes: str, action: str, purpose: str = 
 
 
 def can_prompt() -> bool:
-    """Return whether a user can answer a prompt. A deletion prompts such a user, even if the output is redirected."""
+    """Return whether a user can answer a prompt. `apply` prompts such a user, even if the output is redirected."""
     return sys.stdin is not None and sys.stdin.isatty()
 
 
@@ -73,9 +72,9 @@ def ask(question: str) -> bool | None:
 
 
 def _repeat_on_terminal(prompt: str) -> None:
-    """Show a prompt on the terminal if stderr is a file. The reader of a pipe, such as `tee`, shows it already."""
+    """Show a prompt on the terminal if stderr is redirected. Otherwise, the command would seem to hang."""
     with suppress(OSError):
-        if can_prompt() and not sys.stderr.isatty() and not stat.S_ISFIFO(os.fstat(sys.stderr.fileno()).st_mode):
+        if can_prompt() and not sys.stderr.isatty():
             os.write(sys.stdin.fileno(), escape_controls(prompt).encode())
 
 
@@ -89,5 +88,5 @@ def require_consent(question: str, option: str = "--yes") -> None:
 
 def confirm_on_terminal(question: str, yes: bool) -> None:
     """Require consent to an irreversible step from a user at a terminal, but not from a script."""
-    if not yes and can_prompt():
+    if not yes and is_interactive():
         require_consent(question)

@@ -53,7 +53,8 @@ def summarize_moves(moves: Sequence[clusters_pb2.Move], has_phases: bool = False
         details = [line for move in group for line in move.details if action != clusters_pb2.MOVE_ACTION_PLACE]
         if component == names[0] or details:
             head = _format_head(action, ", ".join(names if component == names[0] else [component]))
-            yield f"    {head}: {join_shortened(nodes)}{'  (outage)' if _has_outage(group) else ''}"
+            where = ", ".join(nodes) if action == clusters_pb2.MOVE_ACTION_RELEASE else join_shortened(nodes)
+            yield f"    {head}: {where}{'  (outage)' if _has_outage(group) else ''}"
             yield from _format_details(list(dict.fromkeys(details)))
     if moves and not has_phases and all(move.waits_for for move in moves):
         yield f"    {colorize(moves[0].waits_for, 'dim')}"

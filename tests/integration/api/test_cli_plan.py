@@ -56,6 +56,7 @@ def test_every_change_is_planned_with_its_values_and_is_in_the_history(fairlead,
     ("before", "after", "prompts"),
     [
         ("", "backups: {retention: 1}", True),
+        ("backups: false", "backups: {retention: 1}", True),
         ("backups: {volumes: true}", "backups: {volumes: {retention: 1}}", True),
         ("manifests: [a.yaml, b.yaml]", "manifests: [a.yaml]", True),
         ("tenants: {a: {}, b: {}}", "tenants: {a: {}}", True),

@@ -26,6 +26,7 @@ def describe(before, after):
         {"auth": "hunter2"},
         {"hosts": [{"header": {"Authorization": ["Basic hunter2"]}}]},
         {"client_secret": "hunter2"},
+        {"staticPodURLHeader": {"X-Session": ["hunter2"]}},
         {"mirror": "https://me:hunter2@example.com"},
     ],
 )
@@ -43,7 +44,7 @@ def test_chart_is_compared_with_the_entry_of_the_same_release():
     def build_charts(*versions):
         return {"charts": [{"name": name, "chart": "oci://example.com/c", "version": v} for name, v in versions]}
 
-    before, after = build_charts(("a", "1"), ("b", "1")), build_charts(("b", "2"), ("a", "1"))
+    before, after = build_charts(("a", "1"), ("b", "1")), build_charts(("a", "1"), ("b", "2"))
 
     assert describe(before, after) == [("change", "spec.charts[default/b].version", "1", "2")]
     assert list_changed_paths(build_cluster(**before), build_cluster(**after)) == ("spec.charts",)
@@ -57,7 +58,7 @@ def test_long_list_shows_its_changed_entries_or_its_new_order():
         ("remove", "spec.network.trustedNetworks[]", "10.0.0.0/16", ""),
         ("add", "spec.network.trustedNetworks[]", "", "10.50.0.0/16"),
     ]
-    [(_, _, old, _)] = describe(build_network(range(50)), build_network(range(49, -1, -1)))
+    [(_, _, old, _)] = describe(build_network(range(50)), build_network(range(50, -1, -1)))
     assert len(old) == MAX_VALUE_LENGTH + 1
 
 

@@ -187,6 +187,7 @@ class ChangeAcceptor:
             lambda repositories: self.find_previous_result(repositories) or transaction(repositories),
             partial(notify_accepted, deps),
         )
+        await back_up_ended_access(deps, accepted)
         return accepted.operation
 
     def _reapply_revision(self, repositories: Repositories, plan: Plan) -> AcceptedChange:

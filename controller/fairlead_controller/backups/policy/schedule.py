@@ -69,13 +69,17 @@ def list_schedule_impacts(previous: Cluster | None, candidate: Cluster) -> tuple
     messages = (
         (ImpactKind.BACKUP_SCHEDULE_CHANGED, _describe_change(*snapshots)),
         (ImpactKind.BACKUP_SCHEDULE_CHANGED, _describe_volume_change(*volumes)),
-        (ImpactKind.DATA_DELETED, _describe_snapshot_deletion(*snapshots)),
+        (ImpactKind.DATA_DELETED, _describe_snapshot_deletion(previous.spec.spec.backups, *snapshots)),
         (ImpactKind.DATA_DELETED, _describe_volume_deletion(*volumes)),
     )
     return tuple(Impact(kind, f"cluster/{candidate.name}", message) for kind, message in messages if message)
 
 
-def _describe_snapshot_deletion(old: BackupSettings | None, new: BackupSettings | None) -> str:
+def _describe_snapshot_deletion(
+    section: BackupSettings | None, old: BackupSettings | None, new: BackupSettings | None
+) -> str:
+    if new is not None and section is not None and not section.enabled:  # A disabled schedule keeps its snapshots.
+        return "Scheduled snapshots that are older than the retention will be deleted."
     keeps_fewer = old is not None and new is not None and new.retention < old.retention
     return "Older scheduled snapshots will be deleted." if keeps_fewer else ""
 

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.impact import Impact, ImpactKind
-from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.k8s_objects import Document, is_custom
 from fairlead_controller.plan.rollout.node_diff import NodeDiff, compute_cluster_diff
 from fairlead_controller.plan.rollout.pruning import find_cascading_parent, list_cascading_objects
@@ -59,7 +58,7 @@ def list_pruned_objects(state: ClusterState) -> list[Impact]:
         for removal in node_diff.reconfigured_assignment.removals:
             if removal.reason == REMOVED_FROM_MANIFESTS and removal.key not in requested:
                 names[removal.name] = None
-    message = f"Objects that were removed from the manifests are deleted: {join_names(list(names))}."
+    message = f"Objects that were removed from the manifests are deleted: {', '.join(names)}."
     return [Impact(ImpactKind.OBJECT_DELETED, f"cluster/{state.cluster.name}", message)] if names else []
 
 

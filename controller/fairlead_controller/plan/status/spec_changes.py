@@ -20,7 +20,9 @@ IMAGES = "images"
 DEFAULTS = "defaults"
 MAX_VALUE_LENGTH = 200
 _MAX_WHOLE_LIST_LENGTH = 60
-_SECRET_KEY = re.compile(r"(passw(or)?d|secret|token|credentials?|(api|access)[-_]?key|\bauth(orization)?)$", re.I)
+_SECRET_KEY = re.compile(
+    r"(passw(or)?d|secret|token|credentials?|cookie|headers?|(api|access)[-_]?key|\bauth)($|[.\[])", re.IGNORECASE
+)
 _PLAIN_TEXT = re.compile(r"[\w./@+=:*~-]+( [\w./@+=:*~-]+)*")
 
 
@@ -108,10 +110,13 @@ def _diff_values(old: object, new: object, path: str) -> Iterator[SpecChange]:
 
 
 def _diff_items(old: tuple[object, ...], new: tuple[object, ...], path: str) -> Iterator[SpecChange]:
-    """Yield the changed entries of a list, unless both lists are short or only the order differs."""
+    """Yield the changed entries of a list, unless both lists are short or the order differs."""
     if all(len(_format_value(items, path)) <= _MAX_WHOLE_LIST_LENGTH for items in (old, new)):
         return
     before, after = ({_identify_item(item): item for item in items} for items in (old, new))
+    is_reordered = [key for key in before if key in after] != [key for key in after if key in before]
+    if is_reordered:
+        return
     for key in dict.fromkeys((*before, *after)):
         name = key if isinstance(before.get(key, after.get(key)), ChartReference) else ""
         yield from _diff_values(before.get(key), after.get(key), f"{path}[{name}]")
@@ -143,7 +148,7 @@ def _to_plain(value: object) -> object:
 
 def _format_value(value: object, path: str) -> str:
     # Only the components' settings have keys that the user chooses.
-    if ".components." in path and _SECRET_KEY.search(path):
+    if _SECRET_KEY.search(path.partition(".components.")[2]):
         return HIDDEN
     plain = _to_plain(value)
     if isinstance(plain, Mapping):

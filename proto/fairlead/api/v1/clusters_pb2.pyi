@@ -1784,7 +1784,7 @@ class Revision(_message.Message):
     @_builtins.property
     def changes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The spec fields (as paths) and files that differ from the previous revision, and `images` if the revision pins
-        different image builds. Empty if the previous revision has expired.
+        different image builds, and `defaults` if the built-in defaults differ. Empty if the previous revision has expired.
         """
 
     @_builtins.property

@@ -44,8 +44,8 @@ class RollbackPreview(_message.Message):
     """Whether the rollback cancels a minor upgrade that has not passed its point of no return."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The spec fields (as paths) and files that change, and `images` if the target pins different image builds. The only
-        entry is `defaults` if only the built-in defaults differ. Empty if the current revision already equals the target.
+        """The spec fields (as paths) and files that change, and `images` if the target pins different image builds, and
+        `defaults` if the built-in defaults differ. Empty if the current revision already equals the target.
         """
 
     @_builtins.property
