@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from fairlead.api.v1 import clusters_pb2, kubeconfigs_pb2
 from fairlead_cli.client import Client
-from fairlead_cli.kubeconfig_file import Kubeconfig, build_kubeconfig, dump_kubeconfig
 from fairlead_cli.kubernetes_access import AccessRequest
 from fairlead_wire.errors import Invalid, Refused
-from fairlead_wire.security.identity import PrivateKey, build_csr, encode_key_pem, generate_key
+from fairlead_wire.kubernetes.kubeconfigs import Kubeconfig, dump_kubeconfig, embed_credential
+from fairlead_wire.kubernetes.kubeconfigs import list_node_servers as list_node_servers
+from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import write_private
 
 
@@ -27,7 +27,8 @@ async def issue_emergency_kubeconfig(client: Client, cluster: str, replaced_seri
     request = clusters_pb2.IssueKubeconfigRequest(
         name=f"clusters/{cluster}", csr=build_csr(key), emergency=True, replaced_serial=replaced_serial
     )
-    return _embed_credential(AccessRequest(cluster), await client.call(client.clusters.IssueKubeconfig, request), key)
+    response = await client.call(client.clusters.IssueKubeconfig, request)
+    return embed_credential(cluster, kubeconfigs_pb2.KubernetesAccess(), response, encode_key_pem(key))
 
 
 async def issue_static_kubeconfig(
@@ -36,23 +37,8 @@ async def issue_static_kubeconfig(
     """Request a self-contained kubeconfig and return it with its expiry time. The private key is generated locally."""
     key = generate_key()
     credential = await _request_certificate(client, access, build_csr(key), ttl_seconds)
-    return _embed_credential(access, credential, key), credential.expire_time
-
-
-def _embed_credential(
-    access: AccessRequest,
-    credential: kubeconfigs_pb2.KubernetesCredential | clusters_pb2.IssueKubeconfigResponse,
-    key: PrivateKey,
-) -> Kubeconfig:
-    return build_kubeconfig(
-        access.format_label(),
-        credential.server,
-        credential.authority.encode(),
-        credential.certificate.encode(),
-        encode_key_pem(key),
-        list_node_servers(credential.control_planes),
-        access.tenant,
-    )
+    kubeconfig = embed_credential(access.cluster, access.to_message(), credential, encode_key_pem(key))
+    return kubeconfig, credential.expire_time
 
 
 async def _request_certificate(
@@ -79,11 +65,6 @@ async def _request_certificate(
             "Upgrade the controller. See docs/reference/upgrade-fairlead.md.",
         )
     return response
-
-
-def list_node_servers(control_planes: Sequence[clusters_pb2.WayIn]) -> dict[str, str]:
-    """Return the API server URL of each control plane node, or nothing if there is no other node to switch to."""
-    return {endpoint.node: endpoint.server for endpoint in control_planes} if len(control_planes) > 1 else {}
 
 
 def write_kubeconfig(path: Path, kubeconfig: Kubeconfig) -> None:

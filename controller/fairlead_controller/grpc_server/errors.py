@@ -14,7 +14,7 @@ import structlog
 
 from fairlead_controller.grpc_server.handlers import GuardedCall, wrap_with_guard
 from fairlead_wire.errors import FairleadError
-from fairlead_wire.protocol.grpc_status import get_error_size_limit, to_status
+from fairlead_wire.protocol.grpc_status import is_fairlead_client, to_status
 
 _log = structlog.get_logger(__name__)
 
@@ -52,7 +52,7 @@ async def _abort_call(context: Any, error: Exception, method: str) -> NoReturn:
     if context.cancelled() or context.done():
         raise asyncio.CancelledError from error  # the caller has disconnected
     await context.abort_with_status(
-        to_status(_translate_error(error, method), get_error_size_limit(context.invocation_metadata()))
+        to_status(_translate_error(error, method), is_fairlead_client(context.invocation_metadata()))
     )
     raise AssertionError("abort_with_status always raises")
 

@@ -21,7 +21,7 @@ from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.util.storable_text import MAX_KEY_BYTES, clean_key, clean_text, describe_unstorable
 
 LONG_TEXT_FIELDS = frozenset(
-    {"spec_yaml", "files", "ca_certificates", "password", "client_secret", "ticket", "code", "filter"}
+    {"spec_yaml", "files", "values_yaml", "ca_certificates", "password", "client_secret", "ticket", "code", "filter"}
 )
 """The request fields that may be longer than `MAX_KEY_BYTES`. None of them is stored in an indexed column."""
 MAX_AGENT_INTEGER = 2**62

@@ -17,7 +17,7 @@ NEW_CSR_HINT = "Generate a P-256 key and send a PKCS #10 certificate signing req
 
 
 def extract_public_key(csr: bytes) -> PublicKey:
-    """Return the public key of a PKCS #10 CSR (DER).
+    """Return the public key of a PKCS #10 CSR (PEM or DER).
 
     Raises `Invalid` if the CSR is malformed, is not signed by its own key, or has a weak key.
     """
@@ -36,9 +36,13 @@ def _parse_csr(csr: bytes) -> x509.CertificateSigningRequest:
     if len(csr) > MAX_CSR_BYTES:
         raise Invalid(f"The certificate signing request is larger than {MAX_CSR_BYTES} bytes.", NEW_CSR_HINT)
     try:
-        return x509.load_der_x509_csr(csr)
+        return x509.load_der_x509_csr(csr) if _is_der(csr) else x509.load_pem_x509_csr(csr)
     except (ValueError, x509.InvalidVersion, UnsupportedAlgorithm):
         raise Invalid("Cannot parse the certificate signing request.", NEW_CSR_HINT) from None
+
+
+def _is_der(csr: bytes) -> bool:
+    return csr.startswith(b"\x30")  # the ASN.1 tag of a SEQUENCE
 
 
 def _require_strong_key(key: object) -> PublicKey:

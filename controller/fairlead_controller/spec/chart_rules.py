@@ -31,7 +31,12 @@ def check_charts(spec: ClusterConfig, files: Mapping[str, str]) -> Iterator[Prob
             )
             yield Problem(f"{where}.namespace", message)
         elif path not in files:
-            yield Problem(where, "the client did not send this chart. Fix any other problems, or upgrade the CLI.")
+            field = f'charts["{entry.key}"]' if isinstance(entry, ReleaseEntry) else f'files["{path}"]'
+            message = (
+                "the client did not send this chart. Fix any other problems, or upgrade the CLI. "
+                f"With the API, set {field}."
+            )
+            yield Problem(where, message)
 
 
 def list_chart_notes(spec: ClusterConfig) -> Iterator[str]:

@@ -5,7 +5,6 @@ Downloaded charts are cached by their exact version, so that an unchanged spec n
 
 from __future__ import annotations
 
-import base64
 import gzip
 import hashlib
 import io
@@ -25,7 +24,7 @@ import yaml
 
 from fairlead.client.helm import ChartEntry, find_local_path, list_entries, pull_chart, run_helm
 from fairlead_wire.kubernetes import helm_charts
-from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX
+from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, encode_chart_upload
 from fairlead_wire.kubernetes.manifest_paths import MAX_SOURCE_LENGTH
 from fairlead_wire.util.atomic_files import write_private
 from fairlead_wire.util.config_paths import get_home
@@ -58,7 +57,7 @@ def _build_upload(entry: ChartEntry, directory: Path) -> str:
     else:
         path = find_local_path(entry, directory)
         archive = _pack_directory(entry, path) if path.is_dir() else _read_archive(entry, path)
-    return json.dumps({"archive": base64.b64encode(archive).decode(), "values": values})
+    return encode_chart_upload(archive, values)
 
 
 def _read_values(entry: ChartEntry, path: Path) -> str:

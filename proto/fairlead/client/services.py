@@ -134,7 +134,7 @@ class ClusterService(Service[Way]):
     issue_kubeconfig = Call(
         "IssueKubeconfig", clusters_pb2.IssueKubeconfigRequest, clusters_pb2.IssueKubeconfigResponse
     )
-    """Issues a client certificate and returns the other values needed to write a kubeconfig."""
+    """Issues a client certificate, and returns it with a kubeconfig."""
     pause_rollout = Call("PauseRollout", clusters_pb2.PauseRolloutRequest, clusters_pb2.PauseRolloutResponse)
     """Pauses the rollout of a cluster. Replacements in progress finish, and no new replacement starts."""
     resume_rollout = Call("ResumeRollout", clusters_pb2.ResumeRolloutRequest, clusters_pb2.ResumeRolloutResponse)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
 from typing import Any, TypeVar
@@ -152,3 +152,8 @@ def get_helm_release(spec: ObjectSpec) -> HelmRelease:
     if release is None:
         release = _RELEASES[spec] = parse_request(spec.manifest).release
     return release
+
+
+def encode_chart_upload(archive: bytes, values: Iterable[str]) -> str:
+    """Return a chart's .tgz file and the texts of its values files as one of the files of a spec."""
+    return json.dumps({"archive": base64.b64encode(archive).decode(), "values": list(values)})

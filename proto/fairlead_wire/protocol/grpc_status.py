@@ -3,6 +3,9 @@
 A status is sent in HTTP/2 trailers. If they exceed the client's limit, the client gets RESOURCE_EXHAUSTED instead of
 the error. gRPC's default limit is 8 KiB, above which errors are lost at random. Clients with Fairlead's user agent
 accept `channels.MAX_ERROR_BYTES`. For other clients, long errors are truncated.
+
+Other clients often show only the status message, so their message also names the first problems. Fairlead's clients
+print the problems from the details, and would show them twice.
 """
 
 from __future__ import annotations
@@ -21,18 +24,23 @@ from fairlead_wire.security.channels import MAX_ERROR_BYTES, USER_AGENT
 DOMAIN = "fairlead.dev"
 # gRPC's 8 KiB limit, minus the trailer names and other overhead.
 DEFAULT_ERROR_BYTES = 7_000
+MAX_PROBLEMS_IN_MESSAGE = 3
+# About 300 ASCII characters, because the trailers have the message twice.
+_MAX_PROBLEM_BYTES_IN_MESSAGE = 720
 _TRUNCATION_MARK = " […]"
 
 
-def get_error_size_limit(metadata: Iterable[tuple[str, str | bytes]]) -> int:
-    """Return the maximum error size in bytes that a client accepts, based on the user agent in its metadata."""
+def is_fairlead_client(metadata: Iterable[tuple[str, str | bytes]]) -> bool:
+    """Return whether a call's metadata has the user agent of a client that accepts long errors and reads details."""
     user_agent = next((str(value) for key, value in metadata if key == "user-agent"), "")
-    return MAX_ERROR_BYTES if user_agent.startswith(USER_AGENT) else DEFAULT_ERROR_BYTES
+    return user_agent.startswith(USER_AGENT)
 
 
-def to_status(error: FairleadError, max_bytes: int = DEFAULT_ERROR_BYTES) -> Any:
-    """Convert an error to a `grpc.Status` of at most `max_bytes` for `context.abort_with_status`."""
-    message = _truncate_text(error.message, max_bytes // 2, _measure_message)
+def to_status(error: FairleadError, for_fairlead_client: bool = True) -> Any:
+    """Convert an error to a `grpc.Status` for `context.abort_with_status`, within the client's size limit."""
+    max_bytes = MAX_ERROR_BYTES if for_fairlead_client else DEFAULT_ERROR_BYTES
+    summary = "" if for_fairlead_client else _summarize_problems(error.problems)
+    message = _truncate_text(error.message, max_bytes // 2 - _measure_message(summary), _measure_message) + summary
     next_step = _truncate_text(error.next_step, max_bytes // 4, _measure_detail)
     remaining = (
         max_bytes
@@ -88,6 +96,17 @@ def _unpack_details(status: Any) -> tuple[str, str, list[Problem]]:
         elif packed.Unpack(bad_request):
             problems = [Problem(item.field, item.description) for item in bad_request.field_violations]
     return reason, next_step, problems
+
+
+def _summarize_problems(problems: Sequence[Problem]) -> str:
+    """Return the first problems on one line of bounded size, to be appended to an error's message."""
+    summary = ""
+    for number, problem in enumerate(problems[:MAX_PROBLEMS_IN_MESSAGE], start=1):
+        line = " ".join(str(problem).split())
+        summary += f" ({number}) {_truncate_text(line, _MAX_PROBLEM_BYTES_IN_MESSAGE, _measure_message)}"
+    if len(problems) > MAX_PROBLEMS_IN_MESSAGE:
+        summary += f" (and {len(problems) - MAX_PROBLEMS_IN_MESSAGE} more)"
+    return summary
 
 
 def _truncate_problems(problems: Sequence[Problem], max_bytes: int) -> list[Problem]:

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from fairlead_wire.errors import BY_CODE, FairleadError, Invalid, Problem, Refused, Unreachable
-from fairlead_wire.protocol.grpc_status import from_rpc_error, get_error_size_limit, to_status
+from fairlead_wire.protocol.grpc_status import from_rpc_error, is_fairlead_client, to_status
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import CLIENT_OPTIONS
 
@@ -24,7 +24,7 @@ class NextError:
 
 
 async def fail(request: bytes, context: Any) -> None:
-    await context.abort_with_status(to_status(NextError.error, get_error_size_limit(context.invocation_metadata())))
+    await context.abort_with_status(to_status(NextError.error, is_fairlead_client(context.invocation_metadata())))
 
 
 @asynccontextmanager
@@ -80,13 +80,25 @@ async def test_client_with_small_metadata_limit_gets_a_truncated_error(error: Fa
     for _ in range(20):  # gRPC randomly drops metadata that is slightly over the limit
         decoded = await round_trip_error(call, error)
         assert type(decoded) is Refused
-        assert decoded.message[:20] == _replace_surrogates(error.message)[:20]
+        assert decoded.message.startswith(_replace_surrogates(error.message)[:20])
         assert decoded.next_step.startswith(error.next_step[:9])
         assert (decoded.problems[:1] == ()) == (error.problems == ())
     if len(error.problems) == 1000:
         problem_count = len(decoded.problems) - 1
         assert problem_count > 50
         assert decoded.problems[-1].what.startswith(f"… and {1000 - problem_count} more")
+
+
+async def test_message_for_other_clients_names_the_first_problems(call: Call) -> None:
+    problems = [Problem(f"spec.field{number}", "is\nwrong. " * 1000) for number in range(50)]
+    short, long = [(await round_trip_error(call, Invalid(text, "", problems))).message for text in ("No.", "x" * 9000)]
+    for message in (short, long):
+        assert [problem.where for problem in problems if f"{problem.where}:" in message] == [
+            problem.where for problem in problems[:3]
+        ]
+        assert "47" in message
+        assert "\n" not in message
+    assert len(short) < 1100
 
 
 def _replace_surrogates(text: str) -> str:
@@ -99,11 +111,10 @@ async def test_error_reason_code_is_preserved(call: Call) -> None:
 
 
 @pytest.mark.parametrize("kind", BY_CODE.values())
-async def test_an_error_arrives_as_it_was_raised(kind: type[FairleadError], call: Call) -> None:
-    NextError.error = kind("The node is away.", "Start its agent.", [Problem("lab.yaml:3 spec", "wrong")])
-    with pytest.raises(grpc.aio.AioRpcError) as caught:
-        await call(b"", timeout=5)
-    received = from_rpc_error(caught.value)
+async def test_an_error_arrives_as_it_was_raised(kind: type[FairleadError]) -> None:
+    error = kind("The node is away.", "Start its agent.", [Problem("lab.yaml:3 spec", "wrong")])
+    async with open_failing_method(CLIENT_OPTIONS) as call:
+        received = await round_trip_error(call, error)
     assert type(received) is kind
     assert str(received) == "The node is away. Start its agent."
     assert received.problems == (Problem("lab.yaml:3 spec", "wrong"),)

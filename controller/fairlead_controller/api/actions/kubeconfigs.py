@@ -21,7 +21,9 @@ from fairlead_controller.pki.signing import CertificateProfile, IssueStamp, read
 from fairlead_controller.plan.status.api_endpoints import ApiEndpoint, list_api_endpoints
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.kubernetes.kubeconfigs import dump_kubeconfig, embed_credential
 from fairlead_wire.reasons import Reason
+from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.security.sso import is_sso_name
 
 DAY_SECONDS = 86400
@@ -40,9 +42,11 @@ async def issue_kubeconfig(
             "Specify both --tenant and --user, or neither.",
         )
     access = kubeconfigs_pb2.KubernetesAccess(tenant=request.tenant, user=request.user)
-    credential = await issue_static_credential(
-        deps, cluster, access, request.csr, request.ttl_seconds, request.emergency, request.replaced_serial
+    static_request = kubeconfigs_pb2.IssueStaticCredentialRequest(
+        csr=request.csr, access=access, ttl_seconds=request.ttl_seconds, generate_key=request.generate_key
     )
+    issued = await issue_static_kubeconfig(deps, cluster, static_request, request.emergency, request.replaced_serial)
+    credential = issued.credential
     return clusters_pb2.IssueKubeconfigResponse(
         server=credential.server,
         control_planes=credential.control_planes,
@@ -50,17 +54,44 @@ async def issue_kubeconfig(
         certificate=credential.certificate,
         expire_time=credential.expire_time,
         ttl_seconds=credential.ttl_seconds,
+        kubeconfig=issued.kubeconfig,
     )
 
 
-async def issue_static_credential(
+async def issue_static_kubeconfig(
+    deps: ApiDependencies,
+    cluster: Cluster,
+    request: kubeconfigs_pb2.IssueStaticCredentialRequest,
+    emergency: bool = False,
+    replaced_serial: str = "",
+) -> kubeconfigs_pb2.IssueStaticCredentialResponse:
+    """Issue a static certificate with its kubeconfig. A generated private key exists only in the response."""
+    if bool(request.csr) == request.generate_key:
+        raise Invalid(
+            "The request must have exactly one of `csr` and `generate_key`.",
+            "Set `generate_key` to get a complete kubeconfig, or send a certificate signing request for your own key.",
+        )
+    csr = request.csr
+    key_pem = b""
+    if request.generate_key:
+        key = generate_key()
+        csr = build_csr(key)
+        key_pem = encode_key_pem(key)
+    credential = await _issue_static_credential(
+        deps, cluster, request.access, csr, request.ttl_seconds, emergency, replaced_serial
+    )
+    kubeconfig = dump_kubeconfig(embed_credential(cluster.name, request.access, credential, key_pem))
+    return kubeconfigs_pb2.IssueStaticCredentialResponse(credential=credential, kubeconfig=kubeconfig)
+
+
+async def _issue_static_credential(
     deps: ApiDependencies,
     cluster: Cluster,
     access: kubeconfigs_pb2.KubernetesAccess,
     csr: bytes,
     ttl_seconds: int,
-    emergency: bool = False,
-    replaced_serial: str = "",
+    emergency: bool,
+    replaced_serial: str,
 ) -> kubeconfigs_pb2.KubernetesCredential:
     """Sign and record the certificate of a static kubeconfig. A `ttl_seconds` of 0 selects the default."""
     endpoints = await require_endpoints(deps, cluster)

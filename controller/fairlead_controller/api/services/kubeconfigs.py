@@ -62,12 +62,9 @@ class KubeconfigService(kubeconfigs_pb2_grpc.KubeconfigServiceServicer):
     async def IssueStaticCredential(
         self, request: pb.IssueStaticCredentialRequest, context: Any
     ) -> pb.IssueStaticCredentialResponse:
-        """Sign and record the client certificate of a static kubeconfig."""
+        """Sign and record the client certificate of a static kubeconfig, and return both."""
         cluster = await self._require_cluster(request.name)
-        credential = await kubeconfigs.issue_static_credential(
-            self._deps, cluster, request.access, request.csr, request.ttl_seconds
-        )
-        return pb.IssueStaticCredentialResponse(credential=credential)
+        return await kubeconfigs.issue_static_kubeconfig(self._deps, cluster, request)
 
     async def ListKubeconfigs(self, request: pb.ListKubeconfigsRequest, context: Any) -> pb.ListKubeconfigsResponse:
         """Return one page of the unexpired static kubeconfigs of the caller's clusters, newest first."""

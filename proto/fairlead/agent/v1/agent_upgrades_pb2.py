@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&fairlead/agent/v1/agent_upgrades.proto\x12\x11\x66\x61irlead.agent.v1\"m\n\x0cUpgradeAgent\x12\x12\n\nupgrade_id\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x11\n\timage_ids\x18\x03 \x03(\t\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x12\x10\n\x08wait_for\x18\x05 \x01(\t\"q\n\rUpgradeReport\x12\x30\n\x06status\x18\x01 \x01(\x0e\x32 .fairlead.agent.v1.UpgradeStatus\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0b\n\x03log\x18\x03 \x01(\t\x12\x10\n\x08image_id\x18\x04 \x01(\t*\xfc\x01\n\rUpgradeStatus\x12\x1e\n\x1aUPGRADE_STATUS_UNSPECIFIED\x10\x00\x12\x1a\n\x16UPGRADE_STATUS_ALLOWED\x10\x01\x12\x1c\n\x18UPGRADE_STATUS_FORBIDDEN\x10\x02\x12\x1e\n\x1aUPGRADE_STATUS_UNSUPPORTED\x10\x03\x12\x1a\n\x16UPGRADE_STATUS_RUNNING\x10\x04\x12\x1a\n\x16UPGRADE_STATUS_CURRENT\x10\x05\x12\x19\n\x15UPGRADE_STATUS_FAILED\x10\x06\x12\x1e\n\x1aUPGRADE_STATUS_ROLLED_BACK\x10\x07\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&fairlead/agent/v1/agent_upgrades.proto\x12\x11\x66\x61irlead.agent.v1\"m\n\x0cUpgradeAgent\x12\x12\n\nupgrade_id\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x11\n\timage_ids\x18\x03 \x03(\t\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x12\x10\n\x08wait_for\x18\x05 \x01(\t\"q\n\rUpgradeReport\x12\x30\n\x06status\x18\x01 \x01(\x0e\x32 .fairlead.agent.v1.UpgradeStatus\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0b\n\x03log\x18\x03 \x01(\t\x12\x10\n\x08image_id\x18\x04 \x01(\t*\xfc\x01\n\rUpgradeStatus\x12\x1e\n\x1aUPGRADE_STATUS_UNSPECIFIED\x10\x00\x12\x1a\n\x16UPGRADE_STATUS_ALLOWED\x10\x01\x12\x1c\n\x18UPGRADE_STATUS_FORBIDDEN\x10\x02\x12\x1e\n\x1aUPGRADE_STATUS_UNSUPPORTED\x10\x03\x12\x1a\n\x16UPGRADE_STATUS_RUNNING\x10\x04\x12\x1a\n\x16UPGRADE_STATUS_CURRENT\x10\x05\x12\x19\n\x15UPGRADE_STATUS_FAILED\x10\x06\x12\x1e\n\x1aUPGRADE_STATUS_ROLLED_BACK\x10\x07\x42\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.agent_upgrades_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_UPGRADESTATUS']._serialized_start=288
   _globals['_UPGRADESTATUS']._serialized_end=540
   _globals['_UPGRADEAGENT']._serialized_start=61

@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/docker.proto\x12\x11\x66\x61irlead.agent.v1\"L\n\nDockerCall\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0f\n\x07request\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63\x61ller\x18\x03 \x01(\t\x12\r\n\x05\x61\x64min\x18\x04 \x01(\x08\"Q\n\rDockerFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tnext_step\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\"q\n\x0c\x44ockerAnswer\x12\x12\n\x08response\x18\x01 \x01(\x0cH\x00\x12\x33\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32 .fairlead.agent.v1.DockerFailureH\x00\x12\x0e\n\x04\x64one\x18\x03 \x01(\x08H\x00\x42\x08\n\x06\x61nswerb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/docker.proto\x12\x11\x66\x61irlead.agent.v1\"L\n\nDockerCall\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0f\n\x07request\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63\x61ller\x18\x03 \x01(\t\x12\r\n\x05\x61\x64min\x18\x04 \x01(\x08\"Q\n\rDockerFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tnext_step\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\"q\n\x0c\x44ockerAnswer\x12\x12\n\x08response\x18\x01 \x01(\x0cH\x00\x12\x33\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32 .fairlead.agent.v1.DockerFailureH\x00\x12\x0e\n\x04\x64one\x18\x03 \x01(\x08H\x00\x42\x08\n\x06\x61nswerB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.docker_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_DOCKERCALL']._serialized_start=53
   _globals['_DOCKERCALL']._serialized_end=129
   _globals['_DOCKERFAILURE']._serialized_start=131

@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/agent/v1/draining.proto\x12\x11\x66\x61irlead.agent.v1\",\n\nCordonNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x10\n\x08\x63ordoned\x18\x02 \x01(\x08\"\x19\n\tDrainNode\x12\x0c\n\x04node\x18\x01 \x01(\t\"R\n\x07PodLeft\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07held_by\x18\x02 \x01(\t\x12\x11\n\tunmanaged\x18\x03 \x01(\x08\x12\x15\n\rhas_empty_dir\x18\x04 \x01(\x08\"4\n\x08PodsLeft\x12(\n\x04pods\x18\x01 \x03(\x0b\x32\x1a.fairlead.agent.v1.PodLeftb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/agent/v1/draining.proto\x12\x11\x66\x61irlead.agent.v1\",\n\nCordonNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x10\n\x08\x63ordoned\x18\x02 \x01(\x08\"\x19\n\tDrainNode\x12\x0c\n\x04node\x18\x01 \x01(\t\"R\n\x07PodLeft\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07held_by\x18\x02 \x01(\t\x12\x11\n\tunmanaged\x18\x03 \x01(\x08\x12\x15\n\rhas_empty_dir\x18\x04 \x01(\x08\"4\n\x08PodsLeft\x12(\n\x04pods\x18\x01 \x03(\x0b\x32\x1a.fairlead.agent.v1.PodLeftB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.draining_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_CORDONNODE']._serialized_start=55
   _globals['_CORDONNODE']._serialized_end=99
   _globals['_DRAINNODE']._serialized_start=101

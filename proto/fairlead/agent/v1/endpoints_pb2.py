@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/endpoints.proto\x12\x11\x66\x61irlead.agent.v1\"K\n\x12\x43ontrollerEndpoint\x12\r\n\x05\x66leet\x18\x01 \x01(\t\x12\x12\n\nenrollment\x18\x02 \x01(\t\x12\x12\n\nadvertised\x18\x03 \x01(\x08\"\x87\x01\n\x13\x43ontrollerEndpoints\x12\x38\n\tendpoints\x18\x01 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\x12\x36\n\x07holders\x18\x02 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\"\x92\x01\n\x0e\x45ndpointReport\x12\x11\n\tconnected\x18\x01 \x01(\t\x12\x35\n\x06stored\x18\x02 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\x12\x36\n\x07holders\x18\x03 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpointb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/endpoints.proto\x12\x11\x66\x61irlead.agent.v1\"K\n\x12\x43ontrollerEndpoint\x12\r\n\x05\x66leet\x18\x01 \x01(\t\x12\x12\n\nenrollment\x18\x02 \x01(\t\x12\x12\n\nadvertised\x18\x03 \x01(\x08\"\x87\x01\n\x13\x43ontrollerEndpoints\x12\x38\n\tendpoints\x18\x01 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\x12\x36\n\x07holders\x18\x02 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\"\x92\x01\n\x0e\x45ndpointReport\x12\x11\n\tconnected\x18\x01 \x01(\t\x12\x35\n\x06stored\x18\x02 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\x12\x36\n\x07holders\x18\x03 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpointB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.endpoints_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_CONTROLLERENDPOINT']._serialized_start=56
   _globals['_CONTROLLERENDPOINT']._serialized_end=131
   _globals['_CONTROLLERENDPOINTS']._serialized_start=134

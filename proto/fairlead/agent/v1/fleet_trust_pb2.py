@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#fairlead/agent/v1/fleet_trust.proto\x12\x11\x66\x61irlead.agent.v1\":\n\nFleetTrust\x12\x11\n\tca_bundle\x18\x01 \x01(\t\x12\x19\n\x11renew_certificate\x18\x02 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#fairlead/agent/v1/fleet_trust.proto\x12\x11\x66\x61irlead.agent.v1\":\n\nFleetTrust\x12\x11\n\tca_bundle\x18\x01 \x01(\t\x12\x19\n\x11renew_certificate\x18\x02 \x01(\x08\x42\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.fleet_trust_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_FLEETTRUST']._serialized_start=58
   _globals['_FLEETTRUST']._serialized_end=116
 # @@protoc_insertion_point(module_scope)

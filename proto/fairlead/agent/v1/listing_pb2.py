@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/listing.proto\x12\x11\x66\x61irlead.agent.v1\"^\n\x0bListObjects\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x16\n\x0e\x66ield_selector\x18\x03 \x01(\t\x12\x12\n\npage_token\x18\x04 \x01(\t\"4\n\nObjectPage\x12\r\n\x05items\x18\x01 \x01(\t\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x14\n\x12ListDeprecatedApis\"O\n\rDeprecatedApi\x12\x13\n\x0b\x61pi_version\x18\x01 \x01(\t\x12\x10\n\x08resource\x18\x02 \x01(\t\x12\x17\n\x0fremoved_release\x18\x03 \x01(\t\"@\n\x0e\x44\x65precatedApis\x12.\n\x04\x61pis\x18\x01 \x03(\x0b\x32 .fairlead.agent.v1.DeprecatedApib\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/listing.proto\x12\x11\x66\x61irlead.agent.v1\"^\n\x0bListObjects\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x16\n\x0e\x66ield_selector\x18\x03 \x01(\t\x12\x12\n\npage_token\x18\x04 \x01(\t\"4\n\nObjectPage\x12\r\n\x05items\x18\x01 \x01(\t\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x14\n\x12ListDeprecatedApis\"O\n\rDeprecatedApi\x12\x13\n\x0b\x61pi_version\x18\x01 \x01(\t\x12\x10\n\x08resource\x18\x02 \x01(\t\x12\x17\n\x0fremoved_release\x18\x03 \x01(\t\"@\n\x0e\x44\x65precatedApis\x12.\n\x04\x61pis\x18\x01 \x03(\x0b\x32 .fairlead.agent.v1.DeprecatedApiB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.listing_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_LISTOBJECTS']._serialized_start=54
   _globals['_LISTOBJECTS']._serialized_end=148
   _globals['_OBJECTPAGE']._serialized_start=150

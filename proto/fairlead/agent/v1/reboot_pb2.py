@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/reboot.proto\x12\x11\x66\x61irlead.agent.v1\"\x1d\n\nRebootHost\x12\x0f\n\x07\x62oot_id\x18\x01 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/reboot.proto\x12\x11\x66\x61irlead.agent.v1\"\x1d\n\nRebootHost\x12\x0f\n\x07\x62oot_id\x18\x01 \x01(\tB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.reboot_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_REBOOTHOST']._serialized_start=53
   _globals['_REBOOTHOST']._serialized_end=82
 # @@protoc_insertion_point(module_scope)

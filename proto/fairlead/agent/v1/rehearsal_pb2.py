@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from fairlead.agent.v1 import task_pb2 as fairlead_dot_agent_dot_v1_dot_task__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/rehearsal.proto\x12\x11\x66\x61irlead.agent.v1\x1a\x1c\x66\x61irlead/agent/v1/task.proto\"\xa2\x01\n\x10RehearseSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12*\n\x05tasks\x18\x03 \x03(\x0b\x32\x1b.fairlead.agent.v1.TaskSpec\x12*\n\x05\x66iles\x18\x04 \x03(\x0b\x32\x1b.fairlead.agent.v1.FileSpec\x12\x18\n\x10\x65mulated_version\x18\x05 \x01(\t\"b\n\x10RehearsalProblem\x12\x11\n\tcomponent\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x18\n\x10\x65mulated_version\x18\x04 \x01(\t\"Y\n\x0fRehearsalReport\x12\x0f\n\x07objects\x18\x01 \x01(\x03\x12\x35\n\x08problems\x18\x02 \x03(\x0b\x32#.fairlead.agent.v1.RehearsalProblemb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/rehearsal.proto\x12\x11\x66\x61irlead.agent.v1\x1a\x1c\x66\x61irlead/agent/v1/task.proto\"\xa2\x01\n\x10RehearseSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12*\n\x05tasks\x18\x03 \x03(\x0b\x32\x1b.fairlead.agent.v1.TaskSpec\x12*\n\x05\x66iles\x18\x04 \x03(\x0b\x32\x1b.fairlead.agent.v1.FileSpec\x12\x18\n\x10\x65mulated_version\x18\x05 \x01(\t\"b\n\x10RehearsalProblem\x12\x11\n\tcomponent\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x18\n\x10\x65mulated_version\x18\x04 \x01(\t\"Y\n\x0fRehearsalReport\x12\x0f\n\x07objects\x18\x01 \x01(\x03\x12\x35\n\x08problems\x18\x02 \x03(\x0b\x32#.fairlead.agent.v1.RehearsalProblemB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.rehearsal_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_REHEARSESNAPSHOT']._serialized_start=87
   _globals['_REHEARSESNAPSHOT']._serialized_end=249
   _globals['_REHEARSALPROBLEM']._serialized_start=251

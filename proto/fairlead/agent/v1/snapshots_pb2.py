@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/snapshots.proto\x12\x11\x66\x61irlead.agent.v1\"\x94\x01\n\x08Snapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x0c\n\x04hash\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0c\n\x04keys\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x12\n\ncreated_ms\x18\x07 \x01(\x03\x12\x14\n\x0c\x65tcd_version\x18\x08 \x01(\t\">\n\x0e\x43reateSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04keep\x18\x02 \x01(\x05\x12\x10\n\x08keep_all\x18\x03 \x01(\x08\"\x0f\n\rListSnapshots\";\n\tSnapshots\x12.\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1b.fairlead.agent.v1.Snapshot\"\x1e\n\x0e\x44\x65leteSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\"\'\n\x17\x44ownloadSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"(\n\x18\x44ownloadSnapshotResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x88\x01\n\x17SnapshotTransferService\x12m\n\x10\x44ownloadSnapshot\x12*.fairlead.agent.v1.DownloadSnapshotRequest\x1a+.fairlead.agent.v1.DownloadSnapshotResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/agent/v1/snapshots.proto\x12\x11\x66\x61irlead.agent.v1\"\x94\x01\n\x08Snapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x0c\n\x04hash\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0c\n\x04keys\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x12\n\ncreated_ms\x18\x07 \x01(\x03\x12\x14\n\x0c\x65tcd_version\x18\x08 \x01(\t\">\n\x0e\x43reateSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04keep\x18\x02 \x01(\x05\x12\x10\n\x08keep_all\x18\x03 \x01(\x08\"\x0f\n\rListSnapshots\";\n\tSnapshots\x12.\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1b.fairlead.agent.v1.Snapshot\"\x1e\n\x0e\x44\x65leteSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\"\'\n\x17\x44ownloadSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"(\n\x18\x44ownloadSnapshotResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x88\x01\n\x17SnapshotTransferService\x12m\n\x10\x44ownloadSnapshot\x12*.fairlead.agent.v1.DownloadSnapshotRequest\x1a+.fairlead.agent.v1.DownloadSnapshotResponse0\x01\x42\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.snapshots_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_SNAPSHOT']._serialized_start=57
   _globals['_SNAPSHOT']._serialized_end=205
   _globals['_CREATESNAPSHOT']._serialized_start=207

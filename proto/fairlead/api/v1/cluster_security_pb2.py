@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&fairlead/api/v1/cluster_security.proto\x12\x0f\x66\x61irlead.api.v1\"\xa0\x02\n\x0fSecuritySummary\x12\x0f\n\x07profile\x18\x01 \x01(\t\x12\x1a\n\x12secrets_encryption\x18\x02 \x01(\x08\x12\x11\n\taudit_log\x18\x03 \x01(\x08\x12\x1c\n\x14\x61nonymous_restricted\x18\x04 \x01(\x08\x12\x17\n\x0fmax_token_hours\x18\x05 \x01(\x05\x12\x16\n\x0emodern_ciphers\x18\x06 \x01(\x08\x12\x15\n\rnon_root_etcd\x18\x07 \x01(\x08\x12\x1c\n\x14pod_security_enforce\x18\x08 \x01(\t\x12\x19\n\x11pod_security_warn\x18\t \x01(\t\x12\x17\n\x0foidc_issuer_url\x18\n \x01(\t\x12\x15\n\rnode_firewall\x18\x0b \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&fairlead/api/v1/cluster_security.proto\x12\x0f\x66\x61irlead.api.v1\"\xa0\x02\n\x0fSecuritySummary\x12\x0f\n\x07profile\x18\x01 \x01(\t\x12\x1a\n\x12secrets_encryption\x18\x02 \x01(\x08\x12\x11\n\taudit_log\x18\x03 \x01(\x08\x12\x1c\n\x14\x61nonymous_restricted\x18\x04 \x01(\x08\x12\x17\n\x0fmax_token_hours\x18\x05 \x01(\x05\x12\x16\n\x0emodern_ciphers\x18\x06 \x01(\x08\x12\x15\n\rnon_root_etcd\x18\x07 \x01(\x08\x12\x1c\n\x14pod_security_enforce\x18\x08 \x01(\t\x12\x19\n\x11pod_security_warn\x18\t \x01(\t\x12\x17\n\x0foidc_issuer_url\x18\n \x01(\t\x12\x15\n\rnode_firewall\x18\x0b \x01(\x08\x42\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.cluster_security_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
   _globals['_SECURITYSUMMARY']._serialized_start=60
   _globals['_SECURITYSUMMARY']._serialized_end=348
 # @@protoc_insertion_point(module_scope)

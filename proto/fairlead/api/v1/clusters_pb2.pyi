@@ -617,9 +617,31 @@ class ClusterSource(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ChartsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___ChartSource: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___ChartSource | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SPEC_YAML_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
     FILE_NAME_FIELD_NUMBER: _builtins.int
+    CHARTS_FIELD_NUMBER: _builtins.int
     spec_yaml: _builtins.str
     """The cluster spec, in YAML."""
     file_name: _builtins.str
@@ -628,8 +650,14 @@ class ClusterSource(_message.Message):
     def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The contents of the DNS zone files and manifests that the spec references, keyed by the path in the spec. A file in
         a referenced directory has the key `DIRECTORY/FILE`. A rendered Helm chart has the key `helm:NAMESPACE/NAME`.
-        An entry of `spec.charts` has the key `chart:NAMESPACE/NAME`. Its content is a JSON object with `archive`, the
-        chart's .tgz file in Base64, and `values`, a list with the text of each values file.
+        Instead of in `charts`, an entry of `spec.charts` can be sent with the key `chart:NAMESPACE/NAME`. Its content is a
+        JSON object with `archive`, the chart's .tgz file in Base64, and `values`, a list with the text of each values file.
+        """
+
+    @_builtins.property
+    def charts(self) -> _containers.MessageMap[_builtins.str, Global___ChartSource]:
+        """The chart of each entry of `spec.charts`, keyed by the entry's `NAMESPACE/NAME`, such as `default/shop`. Requires
+        version 0.5.0 or later.
         """
 
     def __init__(
@@ -638,14 +666,43 @@ class ClusterSource(_message.Message):
         spec_yaml: _builtins.str = ...,
         files: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         file_name: _builtins.str = ...,
+        charts: _abc.Mapping[_builtins.str, Global___ChartSource] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["file_name", b"file_name", "files", b"files", "spec_yaml", b"spec_yaml"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["charts", b"charts", "file_name", b"file_name", "files", b"files", "spec_yaml", b"spec_yaml"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterSource: _TypeAlias = ClusterSource  # noqa: Y015
+
+@_typing.final
+class ChartSource(_message.Message):
+    """A Helm chart and its values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ARCHIVE_FIELD_NUMBER: _builtins.int
+    VALUES_YAML_FIELD_NUMBER: _builtins.int
+    archive: _builtins.bytes
+    """The chart's .tgz file, from `helm package` or `helm pull`."""
+    @_builtins.property
+    def values_yaml(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The text of each file in the entry's `valuesFiles`, in the same order."""
+
+    def __init__(
+        self,
+        *,
+        archive: _builtins.bytes = ...,
+        values_yaml: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "values_yaml", b"values_yaml"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChartSource: _TypeAlias = ChartSource  # noqa: Y015
 
 @_typing.final
 class ValidateClusterRequest(_message.Message):
@@ -1489,10 +1546,11 @@ class IssueKubeconfigRequest(_message.Message):
     TTL_SECONDS_FIELD_NUMBER: _builtins.int
     EMERGENCY_FIELD_NUMBER: _builtins.int
     REPLACED_SERIAL_FIELD_NUMBER: _builtins.int
+    GENERATE_KEY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     csr: _builtins.bytes
-    """A DER-encoded PKCS #10 certificate signing request (CSR). The private key stays with the caller."""
+    """A PKCS #10 certificate signing request (CSR), in PEM or DER format. The private key stays with the caller."""
     tenant: _builtins.str
     """The tenant to whose namespace the certificate is limited. If empty, the certificate is issued in the caller's name
     and grants full access to the cluster.
@@ -1505,6 +1563,10 @@ class IssueKubeconfigRequest(_message.Message):
     """Whether this is an emergency kubeconfig, which the CLI renews. It does not end the expiry warning of other kubeconfigs."""
     replaced_serial: _builtins.str
     """With `emergency`, the serial number of the caller's previous emergency kubeconfig, in hexadecimal."""
+    generate_key: _builtins.bool
+    """Whether the controller generates the private key, so that `kubeconfig` in the response is complete. The controller
+    does not store the key. Set either this field or `csr`.
+    """
     def __init__(
         self,
         *,
@@ -1515,10 +1577,11 @@ class IssueKubeconfigRequest(_message.Message):
         ttl_seconds: _builtins.int = ...,
         emergency: _builtins.bool = ...,
         replaced_serial: _builtins.str = ...,
+        generate_key: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "emergency", b"emergency", "name", b"name", "replaced_serial", b"replaced_serial", "tenant", b"tenant", "ttl_seconds", b"ttl_seconds", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "emergency", b"emergency", "generate_key", b"generate_key", "name", b"name", "replaced_serial", b"replaced_serial", "tenant", b"tenant", "ttl_seconds", b"ttl_seconds", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1562,6 +1625,7 @@ class IssueKubeconfigResponse(_message.Message):
     EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     CONTROL_PLANES_FIELD_NUMBER: _builtins.int
     TTL_SECONDS_FIELD_NUMBER: _builtins.int
+    KUBECONFIG_FIELD_NUMBER: _builtins.int
     server: _builtins.str
     """The HTTPS URL of the API server. If the cluster has no shared endpoint, such as a virtual IP, this is the URL of a
     control plane node that was healthy at the time of the call.
@@ -1573,6 +1637,10 @@ class IssueKubeconfigResponse(_message.Message):
     ttl_seconds: _builtins.int
     """The lifetime of the issued certificate, in seconds. Older controllers return 0. They also ignore `tenant` and grant
     full access.
+    """
+    kubeconfig: _builtins.str
+    """The kubeconfig file, in YAML. With `generate_key`, it contains the private key. With `csr`, add your key as
+    `client-key-data`. Empty before version 0.5.0.
     """
     @_builtins.property
     def expire_time(self) -> _timestamp_pb2.Timestamp:
@@ -1593,10 +1661,11 @@ class IssueKubeconfigResponse(_message.Message):
         expire_time: _timestamp_pb2.Timestamp | None = ...,
         control_planes: _abc.Iterable[Global___WayIn] | None = ...,
         ttl_seconds: _builtins.int = ...,
+        kubeconfig: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "control_planes", b"control_planes", "expire_time", b"expire_time", "server", b"server", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "control_planes", b"control_planes", "expire_time", b"expire_time", "kubeconfig", b"kubeconfig", "server", b"server", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -150,7 +150,7 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def IssueKubeconfig(self, request, context):
-        """Issues a client certificate and returns the other values needed to write a kubeconfig.
+        """Issues a client certificate, and returns it with a kubeconfig.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -48,7 +48,7 @@ class ClusterServiceStub:
     DeleteCluster: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.DeleteClusterRequest, _clusters_pb2.DeleteClusterResponse]
     """Starts an operation that deletes a cluster and removes its components from the nodes."""
     IssueKubeconfig: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.IssueKubeconfigRequest, _clusters_pb2.IssueKubeconfigResponse]
-    """Issues a client certificate and returns the other values needed to write a kubeconfig."""
+    """Issues a client certificate, and returns it with a kubeconfig."""
     PauseRollout: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.PauseRolloutRequest, _clusters_pb2.PauseRolloutResponse]
     """Pauses the rollout of a cluster. Replacements in progress finish, and no new replacement starts."""
     ResumeRollout: _grpc.UnaryUnaryMultiCallable[_clusters_pb2.ResumeRolloutRequest, _clusters_pb2.ResumeRolloutResponse]
@@ -82,7 +82,7 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     DeleteCluster: _aio.UnaryUnaryMultiCallable[_clusters_pb2.DeleteClusterRequest, _clusters_pb2.DeleteClusterResponse]  # type: ignore[assignment]
     """Starts an operation that deletes a cluster and removes its components from the nodes."""
     IssueKubeconfig: _aio.UnaryUnaryMultiCallable[_clusters_pb2.IssueKubeconfigRequest, _clusters_pb2.IssueKubeconfigResponse]  # type: ignore[assignment]
-    """Issues a client certificate and returns the other values needed to write a kubeconfig."""
+    """Issues a client certificate, and returns it with a kubeconfig."""
     PauseRollout: _aio.UnaryUnaryMultiCallable[_clusters_pb2.PauseRolloutRequest, _clusters_pb2.PauseRolloutResponse]  # type: ignore[assignment]
     """Pauses the rollout of a cluster. Replacements in progress finish, and no new replacement starts."""
     ResumeRollout: _aio.UnaryUnaryMultiCallable[_clusters_pb2.ResumeRolloutRequest, _clusters_pb2.ResumeRolloutResponse]  # type: ignore[assignment]
@@ -155,7 +155,7 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _clusters_pb2.IssueKubeconfigRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_clusters_pb2.IssueKubeconfigResponse, _abc.Awaitable[_clusters_pb2.IssueKubeconfigResponse]]:
-        """Issues a client certificate and returns the other values needed to write a kubeconfig."""
+        """Issues a client certificate, and returns it with a kubeconfig."""
 
     @_abc_1.abstractmethod
     def PauseRollout(

@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/api/v1/concerns.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x01\n\x07\x43oncern\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x0c\n\x04\x63ure\x18\x05 \x01(\t\x12)\n\x05since\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x32\n\x08severity\x18\x07 \x01(\x0e\x32 .fairlead.api.v1.ConcernSeverity\x12\x0f\n\x07\x63luster\x18\x08 \x01(\t\x12\x0c\n\x04\x63ode\x18\t \x01(\t*m\n\x0f\x43oncernSeverity\x12 \n\x1c\x43ONCERN_SEVERITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONCERN_SEVERITY_WARNING\x10\x01\x12\x1a\n\x16\x43ONCERN_SEVERITY_ERROR\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/api/v1/concerns.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x01\n\x07\x43oncern\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x0c\n\x04\x63ure\x18\x05 \x01(\t\x12)\n\x05since\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x32\n\x08severity\x18\x07 \x01(\x0e\x32 .fairlead.api.v1.ConcernSeverity\x12\x0f\n\x07\x63luster\x18\x08 \x01(\t\x12\x0c\n\x04\x63ode\x18\t \x01(\t*m\n\x0f\x43oncernSeverity\x12 \n\x1c\x43ONCERN_SEVERITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONCERN_SEVERITY_WARNING\x10\x01\x12\x1a\n\x16\x43ONCERN_SEVERITY_ERROR\x10\x02\x42\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.concerns_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
   _globals['_CONCERNSEVERITY']._serialized_start=299
   _globals['_CONCERNSEVERITY']._serialized_end=408
   _globals['_CONCERN']._serialized_start=85

@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/api/v1/explanations.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x01\n\x04\x46\x61\x63t\x12\x0f\n\x07message\x18\x01 \x01(\t\x12(\n\x04time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07lasting\x18\x03 \x01(\x08\x12\r\n\x05nodes\x18\x04 \x03(\t\x12\x11\n\tcomponent\x18\x05 \x01(\t\x12\x10\n\x08\x65vent_id\x18\x06 \x01(\x03\"~\n\x0b\x45xplanation\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12$\n\x05\x66\x61\x63ts\x18\x02 \x03(\x0b\x32\x15.fairlead.api.v1.Fact\x12\x0c\n\x04\x63ure\x18\x03 \x01(\t\x12\x0e\n\x06remark\x18\x04 \x01(\t\x12\x0c\n\x04well\x18\x05 \x01(\x08\x12\x0c\n\x04\x63ode\x18\x06 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/api/v1/explanations.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x01\n\x04\x46\x61\x63t\x12\x0f\n\x07message\x18\x01 \x01(\t\x12(\n\x04time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07lasting\x18\x03 \x01(\x08\x12\r\n\x05nodes\x18\x04 \x03(\t\x12\x11\n\tcomponent\x18\x05 \x01(\t\x12\x10\n\x08\x65vent_id\x18\x06 \x01(\x03\"~\n\x0b\x45xplanation\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12$\n\x05\x66\x61\x63ts\x18\x02 \x03(\x0b\x32\x15.fairlead.api.v1.Fact\x12\x0c\n\x04\x63ure\x18\x03 \x01(\t\x12\x0e\n\x06remark\x18\x04 \x01(\t\x12\x0c\n\x04well\x18\x05 \x01(\x08\x12\x0c\n\x04\x63ode\x18\x06 \x01(\tB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.explanations_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
   _globals['_FACT']._serialized_start=89
   _globals['_FACT']._serialized_end=223
   _globals['_EXPLANATION']._serialized_start=225

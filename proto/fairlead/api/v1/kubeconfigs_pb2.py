@@ -26,13 +26,14 @@ from fairlead.api.v1 import clusters_pb2 as fairlead_dot_api_dot_v1_dot_clusters
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/api/v1/kubeconfigs.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"S\n\x10KubernetesAccess\x12\x11\n\tread_only\x18\x01 \x01(\x08\x12\x0e\n\x06groups\x18\x02 \x03(\t\x12\x0e\n\x06tenant\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\"\xd2\x01\n\x14KubernetesCredential\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x11\n\tauthority\x18\x02 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0bttl_seconds\x18\x04 \x01(\x05\x12\x0e\n\x06server\x18\x05 \x01(\t\x12.\n\x0e\x63ontrol_planes\x18\x06 \x03(\x0b\x32\x16.fairlead.api.v1.WayIn\x12\x0c\n\x04user\x18\x07 \x01(\t\"\xa1\x02\n\x10IssuedKubeconfig\x12\x0e\n\x06serial\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12\x0e\n\x06groups\x18\x05 \x03(\t\x12\x0e\n\x06issuer\x18\x06 \x01(\t\x12/\n\x0b\x63reate_time\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0b\x65xpire_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\trequester\x18\t \x01(\t\x12\r\n\x05state\x18\n \x01(\t\x12\x14\n\x0cuser_revoked\x18\x0b \x01(\x08\x12\x13\n\x0b\x66ingerprint\x18\x0c \x01(\t\"\x81\x01\n\x16IssueCredentialRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\x31\n\x06\x61\x63\x63\x65ss\x18\x03 \x01(\x0b\x32!.fairlead.api.v1.KubernetesAccess\x12\x19\n\x11include_endpoints\x18\x04 \x01(\x08\"m\n\x17IssueCredentialResponse\x12\x39\n\ncredential\x18\x01 \x01(\x0b\x32%.fairlead.api.v1.KubernetesCredential\x12\x17\n\x0frefresh_seconds\x18\x02 \x01(\x05\"\x81\x01\n\x1cIssueStaticCredentialRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\x31\n\x06\x61\x63\x63\x65ss\x18\x03 \x01(\x0b\x32!.fairlead.api.v1.KubernetesAccess\x12\x13\n\x0bttl_seconds\x18\x04 \x01(\x05\"Z\n\x1dIssueStaticCredentialResponse\x12\x39\n\ncredential\x18\x01 \x01(\x0b\x32%.fairlead.api.v1.KubernetesCredential\"^\n\x16ListKubeconfigsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"j\n\x17ListKubeconfigsResponse\x12\x36\n\x0bkubeconfigs\x18\x01 \x03(\x0b\x32!.fairlead.api.v1.IssuedKubeconfig\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t2\xd7\x02\n\x11KubeconfigService\x12\x64\n\x0fIssueCredential\x12\'.fairlead.api.v1.IssueCredentialRequest\x1a(.fairlead.api.v1.IssueCredentialResponse\x12v\n\x15IssueStaticCredential\x12-.fairlead.api.v1.IssueStaticCredentialRequest\x1a..fairlead.api.v1.IssueStaticCredentialResponse\x12\x64\n\x0fListKubeconfigs\x12\'.fairlead.api.v1.ListKubeconfigsRequest\x1a(.fairlead.api.v1.ListKubeconfigsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!fairlead/api/v1/kubeconfigs.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"S\n\x10KubernetesAccess\x12\x11\n\tread_only\x18\x01 \x01(\x08\x12\x0e\n\x06groups\x18\x02 \x03(\t\x12\x0e\n\x06tenant\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\"\xd2\x01\n\x14KubernetesCredential\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x11\n\tauthority\x18\x02 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0bttl_seconds\x18\x04 \x01(\x05\x12\x0e\n\x06server\x18\x05 \x01(\t\x12.\n\x0e\x63ontrol_planes\x18\x06 \x03(\x0b\x32\x16.fairlead.api.v1.WayIn\x12\x0c\n\x04user\x18\x07 \x01(\t\"\xa1\x02\n\x10IssuedKubeconfig\x12\x0e\n\x06serial\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12\x0e\n\x06groups\x18\x05 \x03(\t\x12\x0e\n\x06issuer\x18\x06 \x01(\t\x12/\n\x0b\x63reate_time\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0b\x65xpire_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\trequester\x18\t \x01(\t\x12\r\n\x05state\x18\n \x01(\t\x12\x14\n\x0cuser_revoked\x18\x0b \x01(\x08\x12\x13\n\x0b\x66ingerprint\x18\x0c \x01(\t\"\x81\x01\n\x16IssueCredentialRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\x31\n\x06\x61\x63\x63\x65ss\x18\x03 \x01(\x0b\x32!.fairlead.api.v1.KubernetesAccess\x12\x19\n\x11include_endpoints\x18\x04 \x01(\x08\"m\n\x17IssueCredentialResponse\x12\x39\n\ncredential\x18\x01 \x01(\x0b\x32%.fairlead.api.v1.KubernetesCredential\x12\x17\n\x0frefresh_seconds\x18\x02 \x01(\x05\"\x97\x01\n\x1cIssueStaticCredentialRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\x31\n\x06\x61\x63\x63\x65ss\x18\x03 \x01(\x0b\x32!.fairlead.api.v1.KubernetesAccess\x12\x13\n\x0bttl_seconds\x18\x04 \x01(\x05\x12\x14\n\x0cgenerate_key\x18\x05 \x01(\x08\"n\n\x1dIssueStaticCredentialResponse\x12\x39\n\ncredential\x18\x01 \x01(\x0b\x32%.fairlead.api.v1.KubernetesCredential\x12\x12\n\nkubeconfig\x18\x02 \x01(\t\"^\n\x16ListKubeconfigsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"j\n\x17ListKubeconfigsResponse\x12\x36\n\x0bkubeconfigs\x18\x01 \x03(\x0b\x32!.fairlead.api.v1.IssuedKubeconfig\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t2\xd7\x02\n\x11KubeconfigService\x12\x64\n\x0fIssueCredential\x12\'.fairlead.api.v1.IssueCredentialRequest\x1a(.fairlead.api.v1.IssueCredentialResponse\x12v\n\x15IssueStaticCredential\x12-.fairlead.api.v1.IssueStaticCredentialRequest\x1a..fairlead.api.v1.IssueStaticCredentialResponse\x12\x64\n\x0fListKubeconfigs\x12\'.fairlead.api.v1.ListKubeconfigsRequest\x1a(.fairlead.api.v1.ListKubeconfigsResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.kubeconfigs_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
   _globals['_KUBERNETESACCESS']._serialized_start=119
   _globals['_KUBERNETESACCESS']._serialized_end=202
   _globals['_KUBERNETESCREDENTIAL']._serialized_start=205
@@ -44,13 +45,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ISSUECREDENTIALRESPONSE']._serialized_start=841
   _globals['_ISSUECREDENTIALRESPONSE']._serialized_end=950
   _globals['_ISSUESTATICCREDENTIALREQUEST']._serialized_start=953
-  _globals['_ISSUESTATICCREDENTIALREQUEST']._serialized_end=1082
-  _globals['_ISSUESTATICCREDENTIALRESPONSE']._serialized_start=1084
-  _globals['_ISSUESTATICCREDENTIALRESPONSE']._serialized_end=1174
-  _globals['_LISTKUBECONFIGSREQUEST']._serialized_start=1176
-  _globals['_LISTKUBECONFIGSREQUEST']._serialized_end=1270
-  _globals['_LISTKUBECONFIGSRESPONSE']._serialized_start=1272
-  _globals['_LISTKUBECONFIGSRESPONSE']._serialized_end=1378
-  _globals['_KUBECONFIGSERVICE']._serialized_start=1381
-  _globals['_KUBECONFIGSERVICE']._serialized_end=1724
+  _globals['_ISSUESTATICCREDENTIALREQUEST']._serialized_end=1104
+  _globals['_ISSUESTATICCREDENTIALRESPONSE']._serialized_start=1106
+  _globals['_ISSUESTATICCREDENTIALRESPONSE']._serialized_end=1216
+  _globals['_LISTKUBECONFIGSREQUEST']._serialized_start=1218
+  _globals['_LISTKUBECONFIGSREQUEST']._serialized_end=1312
+  _globals['_LISTKUBECONFIGSRESPONSE']._serialized_start=1314
+  _globals['_LISTKUBECONFIGSRESPONSE']._serialized_end=1420
+  _globals['_KUBECONFIGSERVICE']._serialized_start=1423
+  _globals['_KUBECONFIGSERVICE']._serialized_end=1766
 # @@protoc_insertion_point(module_scope)

@@ -197,7 +197,7 @@ class IssueCredentialRequest(_message.Message):
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     csr: _builtins.bytes
-    """A DER-encoded PKCS #10 certificate signing request (CSR). The private key stays with the caller."""
+    """A PKCS #10 certificate signing request (CSR), in PEM or DER format. The private key stays with the caller."""
     include_endpoints: _builtins.bool
     """Whether to set `server` and `control_planes` in the credential."""
     @_builtins.property
@@ -258,12 +258,17 @@ class IssueStaticCredentialRequest(_message.Message):
     CSR_FIELD_NUMBER: _builtins.int
     ACCESS_FIELD_NUMBER: _builtins.int
     TTL_SECONDS_FIELD_NUMBER: _builtins.int
+    GENERATE_KEY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     csr: _builtins.bytes
-    """A DER-encoded PKCS #10 certificate signing request (CSR). The private key stays with the caller."""
+    """A PKCS #10 certificate signing request (CSR), in PEM or DER format. The private key stays with the caller."""
     ttl_seconds: _builtins.int
     """The lifetime of the certificate, in seconds. Maximum: 1 year. Default: 1 year for full access, otherwise 1 day."""
+    generate_key: _builtins.bool
+    """Whether the controller generates the private key, so that `kubeconfig` in the response is complete. The controller
+    does not store the key. Set either this field or `csr`.
+    """
     @_builtins.property
     def access(self) -> Global___KubernetesAccess:
         """The requested access. Default: full access."""
@@ -275,10 +280,11 @@ class IssueStaticCredentialRequest(_message.Message):
         csr: _builtins.bytes = ...,
         access: Global___KubernetesAccess | None = ...,
         ttl_seconds: _builtins.int = ...,
+        generate_key: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["access", b"access"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "csr", b"csr", "name", b"name", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "csr", b"csr", "generate_key", b"generate_key", "name", b"name", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -291,6 +297,11 @@ class IssueStaticCredentialResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CREDENTIAL_FIELD_NUMBER: _builtins.int
+    KUBECONFIG_FIELD_NUMBER: _builtins.int
+    kubeconfig: _builtins.str
+    """The kubeconfig file, in YAML. With `generate_key`, it contains the private key. With `csr`, add your key as
+    `client-key-data`. Empty before version 0.5.0.
+    """
     @_builtins.property
     def credential(self) -> Global___KubernetesCredential:
         """The certificate for a static kubeconfig."""
@@ -299,10 +310,11 @@ class IssueStaticCredentialResponse(_message.Message):
         self,
         *,
         credential: Global___KubernetesCredential | None = ...,
+        kubeconfig: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["credential", b"credential"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential", b"credential"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["credential", b"credential", "kubeconfig", b"kubeconfig"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,13 +26,14 @@ from fairlead.api.v1 import clusters_pb2 as fairlead_dot_api_dot_v1_dot_clusters
 from fairlead.api.v1 import snapshots_pb2 as fairlead_dot_api_dot_v1_dot_snapshots__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/api/v1/rehearsals.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1f\x66\x61irlead/api/v1/snapshots.proto\"Z\n\x16RehearseClusterRequest\x12.\n\x06source\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.ClusterSource\x12\x10\n\x08snapshot\x18\x02 \x01(\t\"b\n\x10RehearsalProblem\x12\x11\n\tcomponent\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x18\n\x10\x65mulated_version\x18\x04 \x01(\t\"\xe0\x01\n\x17RehearseClusterResponse\x12\x0e\n\x06passed\x18\x01 \x01(\x08\x12+\n\x08snapshot\x18\x02 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x1a\n\x12kubernetes_version\x18\x04 \x01(\t\x12\x18\n\x10\x65mulated_version\x18\x05 \x01(\t\x12\x0f\n\x07objects\x18\x06 \x01(\x03\x12\x33\n\x08problems\x18\x07 \x03(\x0b\x32!.fairlead.api.v1.RehearsalProblem2x\n\x10RehearsalService\x12\x64\n\x0fRehearseCluster\x12\'.fairlead.api.v1.RehearseClusterRequest\x1a(.fairlead.api.v1.RehearseClusterResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/api/v1/rehearsals.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1e\x66\x61irlead/api/v1/clusters.proto\x1a\x1f\x66\x61irlead/api/v1/snapshots.proto\"Z\n\x16RehearseClusterRequest\x12.\n\x06source\x18\x01 \x01(\x0b\x32\x1e.fairlead.api.v1.ClusterSource\x12\x10\n\x08snapshot\x18\x02 \x01(\t\"b\n\x10RehearsalProblem\x12\x11\n\tcomponent\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x18\n\x10\x65mulated_version\x18\x04 \x01(\t\"\xe0\x01\n\x17RehearseClusterResponse\x12\x0e\n\x06passed\x18\x01 \x01(\x08\x12+\n\x08snapshot\x18\x02 \x01(\x0b\x32\x19.fairlead.api.v1.Snapshot\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x1a\n\x12kubernetes_version\x18\x04 \x01(\t\x12\x18\n\x10\x65mulated_version\x18\x05 \x01(\t\x12\x0f\n\x07objects\x18\x06 \x01(\x03\x12\x33\n\x08problems\x18\x07 \x03(\x0b\x32!.fairlead.api.v1.RehearsalProblem2x\n\x10RehearsalService\x12\x64\n\x0fRehearseCluster\x12\'.fairlead.api.v1.RehearseClusterRequest\x1a(.fairlead.api.v1.RehearseClusterResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.rehearsals_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
   _globals['_REHEARSECLUSTERREQUEST']._serialized_start=118
   _globals['_REHEARSECLUSTERREQUEST']._serialized_end=208
   _globals['_REHEARSALPROBLEM']._serialized_start=210

@@ -24,13 +24,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/relays.proto\x12\x0f\x66\x61irlead.api.v1\"\x1e\n\x0bRelayTarget\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"[\n\x10OpenRelayRequest\x12.\n\x06target\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.RelayTargetH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\x07\n\x05\x66rame\"!\n\x11OpenRelayResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x66\n\x0cRelayService\x12V\n\tOpenRelay\x12!.fairlead.api.v1.OpenRelayRequest\x1a\".fairlead.api.v1.OpenRelayResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x66\x61irlead/api/v1/relays.proto\x12\x0f\x66\x61irlead.api.v1\"\x1e\n\x0bRelayTarget\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"[\n\x10OpenRelayRequest\x12.\n\x06target\x18\x01 \x01(\x0b\x32\x1c.fairlead.api.v1.RelayTargetH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\x07\n\x05\x66rame\"!\n\x11OpenRelayResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x66\n\x0cRelayService\x12V\n\tOpenRelay\x12!.fairlead.api.v1.OpenRelayRequest\x1a\".fairlead.api.v1.OpenRelayResponse(\x01\x30\x01\x42\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.relays_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
   _globals['_RELAYTARGET']._serialized_start=49
   _globals['_RELAYTARGET']._serialized_end=79
   _globals['_OPENRELAYREQUEST']._serialized_start=81
