@@ -163,4 +163,3 @@ def test_typescript_example_applies_a_chart_and_gets_a_kubeconfig(beside, helm_a
     rejected = run_example()
     assert rejected.returncode == 1
     assert "cluster.yaml:7 spec.netwrok" in rejected.stderr
-    print(applied.stdout, rejected.stderr)
