@@ -66,6 +66,9 @@ SECTIONS = {
             "fairlead_cli.commands.volumes:app", "Back up, restore and move persistent volumes (PVCs)."
         ),
         "backup": LazyCommand("fairlead_cli.commands.backups:app", "Manage S3 storage and back up the controller."),
+        "restore": LazyCommand(
+            "fairlead_cli.commands.recovery:app", "Restore what was lost: files, objects or a server."
+        ),
         "controller": LazyCommand(
             "fairlead_cli.commands.controller:app", "Back up, restore or administer the controller over SSH."
         ),

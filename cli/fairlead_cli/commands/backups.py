@@ -1,36 +1,48 @@
-"""`fairlead backup`: set-s3, show, unset-s3, create."""
+"""`fairlead backup`: shows the coverage of all backups, manages S3 storage, and groups the other backup commands."""
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import time
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from fairlead.api.v1 import backups_pb2
+from fairlead.api.v1 import backups_pb2, concerns_pb2, fleet_pb2, snapshots_pb2, volumes_pb2
+from fairlead_cli.backup_coverage import (
+    BackupFacts,
+    assess_coverage,
+    find_off_site,
+    find_volume_schedule_gap,
+    select_backup_concerns,
+)
+from fairlead_cli.client import Client
+from fairlead_cli.commands import backup_now, recovery, snapshots
+from fairlead_cli.commands.backup_now import CREATE_TIMEOUT_SECONDS, fetch_settings
 from fairlead_cli.commands.registries import STDIN, read_ca_file
-from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
+from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.lookup import list_clusters, list_concerns
+from fairlead_cli.render.backup_coverage import convert_coverage, format_coverage, format_gaps
+from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
+from fairlead_cli.setup_tasks import read_tasks
 from fairlead_wire.display.formatting import format_time_ago, get_short_name
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import FairleadError, Invalid
 from fairlead_wire.security.s3_credentials import S3Credentials, parse_credentials, read_credentials_file
 from fairlead_wire.util.text_files import read_limited, read_stream_text
 
 SET_TIMEOUT_SECONDS = 120.0
-CREATE_TIMEOUT_SECONDS = 6 * 3600.0
-"""The first backup with images can have many gigabytes."""
-NO_STORAGE_MESSAGE = (
-    "The fleet has no S3 storage, so no backup survives the loss of all servers.\n"
-    "Run `fairlead backup set-s3 --help` to learn how to add S3 storage."
-)
+LIST_TIMEOUT_SECONDS = 10.0
+"""A listing only adds details to the coverage, so a slow node must not delay it for long."""
 SCOPE_NOTE = (
-    "This backup contains no Kubernetes objects and no volumes. "
-    "To back up those, run `fairlead snapshot create` and `fairlead volume backup --all`."
+    "This backup contains no Kubernetes objects and no volumes. To back up everything, run `fairlead backup now`."
 )
 REMOVAL_WARNING = (
     "Warning: Without S3 storage, you cannot back up, restore or move volumes. New snapshots and controller backups "
@@ -45,7 +57,53 @@ VERSIONING_WARNING = (
     "Add a lifecycle rule that expires noncurrent versions, unless the bucket has such a rule."
 )
 
-app = create_group_app("backup", "Manage S3 storage and back up the controller.")
+app = create_group_app("backup", "Show, create and configure all backups.")
+
+
+@app.callback(
+    invoke_without_command=True,
+    no_args_is_help=False,
+    epilog=format_examples(
+        "fairlead backup       # show what is backed up, and what is not", "fairlead backup now   # back up everything"
+    ),
+)
+def show_by_default(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Run `show` if no subcommand is given."""
+    if context.invoked_subcommand is None:
+        show(context, output)
+    elif output is not OutputFormat.TABLE:
+        context.fail(f"Put --output after `{context.invoked_subcommand}`.")
+
+
+@app.command("show", epilog=format_examples("fairlead backup show", "fairlead backup show -o json"))
+def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Show what is backed up, and what is not.
+
+    Lists the controller, each cluster's Kubernetes objects (etcd) and volumes, the pushed images and the encryption
+    key. Each has the age and location of its newest backup, and the age of its newest off-site backup in S3. For
+    volumes, the age is that of the volume with the oldest verified backup. Each gap is listed with its next step.
+
+    The secret access key is encrypted at rest and is never shown.
+    """
+    program = get_global_options(context).program
+    facts, concerns = run_with_client(context, lambda client: _fetch_coverage(client, program))
+    coverage = assess_coverage(facts)
+    document = to_plain(facts.settings)
+    document |= {"coverage": [*map(convert_coverage, coverage)], "concerns": [*map(to_plain, concerns)]}
+    sections = (
+        format_coverage(coverage, time.time()),
+        format_settings(facts.settings),
+        format_gaps(gap for item in coverage for gap in item.gaps),
+        "\n".join(add_concerns_heading(format_concerns(concerns))),
+    )
+    print_result(output, document, lambda: "\n\n".join(filter(None, sections)))
+
+
+for _alias in ("ls", "status"):
+    app.command(_alias, hidden=True, epilog=format_examples(f"fairlead backup {_alias}"))(show)
+app.command("now", epilog=backup_now.EXAMPLES)(backup_now.back_up_now)
+app.command("restore", epilog=format_examples("fairlead backup restore"))(recovery.restore)
+app.add_typer(snapshots.app, name="snapshot")
 
 
 @app.command(
@@ -148,17 +206,7 @@ def set_s3(
         print_err(VERSIONING_WARNING)
     if credentials.session_token:
         print_err("Warning: backups fail once the session token expires. Repeat this command with new credentials.")
-
-
-@app.command("show", epilog=format_examples("fairlead backup show", "fairlead backup show -o json"))
-def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
-    """Show the S3 storage and the latest backup.
-
-    The secret access key is encrypted at rest and is never shown. Run `fairlead snapshot ls` for etcd snapshots.
-    """
-    request = backups_pb2.GetBackupSettingsRequest()
-    response = run_with_client(context, lambda client: client.call(client.backups.GetBackupSettings, request))
-    print_result(output, to_plain(response.settings), lambda: format_settings(response.settings))
+    _print_volume_steps(context, response.settings)
 
 
 @app.command("unset-s3", epilog=format_examples("fairlead backup unset-s3"))
@@ -181,8 +229,8 @@ def create(context: typer.Context, output: OutputOption = OutputFormat.TABLE) ->
     """Back up only the controller to S3 now.
 
     The backup contains the controller's database, and the registry's images if S3 storage was set with
-    --include-images. It contains no Kubernetes objects and no volumes. To back up those, run `fairlead snapshot create`
-    and `fairlead volume backup --all`.
+    --include-images. It contains no Kubernetes objects and no volumes. To back up everything, run
+    `fairlead backup now`.
     """
     request = backups_pb2.CreateControllerBackupRequest()
     if sys.stderr.isatty():
@@ -200,7 +248,55 @@ def format_settings(settings: backups_pb2.BackupSettings) -> str:
     if settings.newer_file:
         lines.append("A node had a newer backup than the restored one. Repeat the takeover before you confirm.")
     on_nodes = "\n".join(lines) or "No other node has a backup of the controller."
-    return f"{_format_storage(settings)}\n\n{on_nodes}"
+    return f"{_format_storage(settings)}\n\n{on_nodes}" if settings.HasField("s3") else on_nodes
+
+
+async def _fetch_facts(client: Client, settings: backups_pb2.BackupSettings, program: str) -> BackupFacts:
+    """Add the clusters, and the files on this machine, to the settings."""
+    tasks = read_tasks(client.context)
+    return BackupFacts(
+        settings,
+        await list_clusters(client),
+        key_path=recovery.find_key_copy(client.context),
+        apply_commands={task.cluster: task.command for task in tasks if task.key == "volumes"},
+        program=program,
+    )
+
+
+async def _fetch_coverage(client: Client, program: str) -> tuple[BackupFacts, list[concerns_pb2.Concern]]:
+    """Fetch the inputs of the coverage, and the concerns about backups."""
+    facts = await _fetch_facts(client, await fetch_settings(client), program)
+    snapshot_listings: dict[str, snapshots_pb2.ListSnapshotsResponse] = {}
+    volume_listings: dict[str, volumes_pb2.ListVolumesResponse] = {}
+
+    async def fetch_listings(cluster: str) -> None:
+        name = get_short_name(cluster)
+        with suppress(FairleadError):
+            request = snapshots_pb2.ListSnapshotsRequest(cluster=cluster)
+            snapshot_listings[name] = await client.call(client.snapshots.ListSnapshots, request, LIST_TIMEOUT_SECONDS)
+        with suppress(FairleadError):
+            cached = volumes_pb2.ListVolumesRequest(cluster=cluster, cached=True, page_size=1000)
+            volume_listings[name] = await client.call(client.volumes.ListVolumes, cached, LIST_TIMEOUT_SECONDS)
+
+    await asyncio.gather(*(fetch_listings(cluster.name) for cluster in facts.clusters))
+    fleet = (await client.call(client.fleet.GetFleet, fleet_pb2.GetFleetRequest())).fleet
+    facts = replace(
+        facts, snapshots=snapshot_listings, volumes=volume_listings, local_backup_time=fleet.last_backup_time
+    )
+    return facts, select_backup_concerns(await list_concerns(client, facts.clusters))
+
+
+def _print_volume_steps(context: typer.Context, settings: backups_pb2.BackupSettings) -> None:
+    """Print what each cluster still needs for scheduled volume backups."""
+    program = get_global_options(context).program
+    with suppress(FairleadError):  # the storage is saved, so the command has succeeded
+        facts = run_with_client(context, lambda client: _fetch_facts(client, settings, program))
+        for cluster in facts.clusters:
+            if gap := find_volume_schedule_gap(facts, cluster):
+                print_err(f"{gap.problem}\n  → {gap.next_step}")
+            elif find_off_site(cluster, "volumes"):
+                print_err(f"Volume backups of cluster {get_short_name(cluster.name)} are scheduled.")
+    print_err(f"To see what is covered, run `{program} backup`. To back up everything, run `{program} backup now`.")
 
 
 def _format_node_backup(backup: backups_pb2.NodeBackup) -> str:
@@ -209,8 +305,6 @@ def _format_node_backup(backup: backups_pb2.NodeBackup) -> str:
 
 
 def _format_storage(settings: backups_pb2.BackupSettings) -> str:
-    if not settings.HasField("s3"):
-        return NO_STORAGE_MESSAGE
     s3, latest, now = settings.s3, settings.latest_backup, time.time()
     fields = {
         "Storage": s3.url,

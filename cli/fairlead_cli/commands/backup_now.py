@@ -1,0 +1,217 @@
+"""`fairlead backup now`: backs up each cluster's etcd and volumes, and then the controller.
+
+A part that fails does not stop the others. The controller is last, so that its backup has the keys of all other parts.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict, dataclass, replace
+from enum import StrEnum
+from functools import partial
+
+import typer
+
+from fairlead.api.v1 import backups_pb2, clusters_pb2, snapshots_pb2, volumes_pb2
+from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
+from fairlead_cli.backup_coverage import S3_OPTIONS, may_have_volumes
+from fairlead_cli.client import Client
+from fairlead_cli.commands.volume_changes import check_change, follow_operations, send_request
+from fairlead_cli.framework.operation import OperationRun, handle_interrupt
+from fairlead_cli.framework.options import DryRunFlag, YesFlag, format_examples, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_document
+from fairlead_cli.framework.prompts import confirm_on_terminal
+from fairlead_cli.lookup import get_cluster, list_clusters
+from fairlead_cli.render.console import print_err
+from fairlead_cli.render.snapshots import format_places
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import Denied, FairleadError, Problem
+
+CREATE_TIMEOUT_SECONDS = 6 * 3600.0
+"""The first backup with images can have many gigabytes."""
+UPLOAD_TIMEOUT_SECONDS = 1800.0
+POLL_SECONDS = 2.0
+EXAMPLES = format_examples("fairlead backup now", "fairlead backup now -y -o json")
+_TITLES = {"etcd": "Kubernetes objects", "volumes": "Volumes", "controller": "Controller", "images": "Pushed images"}
+
+
+class State(StrEnum):
+    """The outcome of one part."""
+
+    SUCCEEDED = "succeeded"
+    FAILED = "failed"
+    NOT_COVERED = "not-covered"
+    PLANNED = "planned"
+
+
+_MARKS = {State.SUCCEEDED: "✓", State.FAILED: "✗", State.NOT_COVERED: "-", State.PLANNED: "+"}
+Action = Callable[[], tuple[str, Sequence[str]]]
+"""Creates a backup, and returns the `message` and the `backups` of its part."""
+
+
+@dataclass(frozen=True)
+class Part:
+    """The result for one kind of data. The field names are keys in the JSON output."""
+
+    kind: str
+    cluster: str
+    state: State
+    message: str
+    backups: Sequence[str] = ()
+    """The name of the snapshot, the claims, or the URL of the controller's backup."""
+
+
+def back_up_now(
+    context: typer.Context, yes: YesFlag = False, dry_run: DryRunFlag = False, output: OutputOption = OutputFormat.TABLE
+) -> None:
+    """Back up every cluster, its volumes and the controller now.
+
+    Creates an etcd snapshot of each cluster, backs up all volumes that are not excluded, and uploads a backup of the
+    controller. The command returns when everything is in S3. Without S3 storage, it creates only the snapshots.
+
+    Pods that write to a volume are frozen briefly, unless they have a pre-backup command. On a terminal, the command
+    therefore prompts first.
+
+    Exit codes: 0 if every possible backup succeeded, 1 if one failed. A failure does not stop the other backups.
+    """
+    run = OperationRun(context, output=output)
+    settings = run_with_client(context, fetch_settings)
+    clusters = run_with_client(context, list_clusters)
+    plan = [*_plan_parts(run, settings, clusters)]
+    if dry_run:
+        planned = [part for part, _ in plan]
+        exit_with_preview(output, _convert_parts(settings, planned), *map(_format_part, planned))
+    if settings.HasField("s3") and any(map(may_have_volumes, clusters)):
+        confirm_on_terminal("Pods that write to a volume are frozen briefly. Back up everything now?", yes)
+    parts = []
+    with handle_interrupt(f"{run.program} backup", note="The remaining backups were not started."):
+        for part, action in plan:
+            parts.append(_attempt(part, action) if action else part)
+            run.write(_format_part(parts[-1]))
+    print_document(output, _convert_parts(settings, parts))
+    if not settings.HasField("s3"):
+        print_err(
+            "Warning: The fleet has no S3 storage, so no backup survives the loss of all servers.\n"
+            f"  → Run `{run.program} backup set-s3 {S3_OPTIONS}`."
+        )
+    if failed := [part for part in parts if part.state is State.FAILED]:
+        problems = [Problem(_format_title(part), part.message) for part in failed]
+        raise FairleadError("These backups failed:", f"Fix the cause, and run `{run.program} backup now`.", problems)
+
+
+async def fetch_settings(client: Client) -> backups_pb2.BackupSettings:
+    """Fetch the S3 storage and the state of the controller's backups, which requires access to the whole fleet."""
+    try:
+        response: backups_pb2.GetBackupSettingsResponse = await client.call(
+            client.backups.GetBackupSettings, backups_pb2.GetBackupSettingsRequest()
+        )
+    except Denied as error:
+        error.next_step = f"{error.next_step} For your own volumes, see `fairlead volume --help`.".lstrip()
+        raise
+    return response.settings
+
+
+def _plan_parts(
+    run: OperationRun, settings: backups_pb2.BackupSettings, clusters: Sequence[clusters_pb2.Cluster]
+) -> Iterator[tuple[Part, Action | None]]:
+    """Yield the parts in order, each with its action unless it is not covered."""
+    has_s3 = settings.HasField("s3")
+    for cluster in clusters:
+        name = get_short_name(cluster.name)
+        yield Part("etcd", name, State.PLANNED, "Create a snapshot."), partial(_create_snapshot, run, name, has_s3)
+        if has_s3:
+            message = "Back up all volumes that are not excluded. Pods that write to them are frozen briefly."
+            yield Part("volumes", name, State.PLANNED, message), partial(_back_up_volumes, run, name)
+        elif may_have_volumes(cluster):
+            yield Part("volumes", name, State.NOT_COVERED, "Not backed up. Volume backups require S3 storage."), None
+    if has_s3:
+        yield Part("controller", "", State.PLANNED, "Upload a backup."), partial(_back_up_controller, run)
+    else:
+        holders = ", ".join(get_short_name(item.node) for item in settings.node_backups if item.file)
+        automatic = f"Its automatic backups are on {holders}." if holders else "No other node has a backup of it."
+        message = f"Not backed up now. A manual backup requires S3 storage. {automatic}"
+        yield Part("controller", "", State.NOT_COVERED, message), None
+    if not settings.s3.include_images:
+        message = "Not backed up. Image backups require `backup set-s3` with --include-images."
+        yield Part("images", "", State.NOT_COVERED, message), None
+
+
+def _attempt(part: Part, action: Action) -> Part:
+    """Run a planned part, and return its result."""
+    print_err(f"  {_format_title(part)}: backing up.")
+    try:
+        message, backups = action()
+    except FairleadError as error:
+        words = (error.message, *map(str, error.problems), error.next_step)
+        return replace(part, state=State.FAILED, message=" ".join(filter(None, words)))
+    return replace(part, state=State.SUCCEEDED, message=message, backups=backups)
+
+
+def _create_snapshot(run: OperationRun, cluster: str, has_s3: bool) -> tuple[str, Sequence[str]]:
+    request = snapshots_pb2.CreateSnapshotRequest(cluster=f"clusters/{cluster}")
+    response = run.call(lambda client: client.snapshots.CreateSnapshot, request, SNAPSHOT_CALL_SECONDS)
+    for warning in response.warnings:
+        print_err(f"Warning: {warning}")
+    snapshot = _wait_for_upload(run, response.snapshot) if has_s3 else response.snapshot
+    name = get_short_name(snapshot.name)
+    return f"Snapshot {name} is stored {format_places(snapshot.copies) or 'on a node'}.", [name]
+
+
+def _wait_for_upload(run: OperationRun, snapshot: snapshots_pb2.Snapshot) -> snapshots_pb2.Snapshot:
+    """Return the snapshot once it is in S3. Raises `FairleadError` if the upload fails or takes too long."""
+    name = get_short_name(snapshot.name)
+    request = snapshots_pb2.ListSnapshotsRequest(cluster=snapshot.cluster)
+    deadline = time.monotonic() + UPLOAD_TIMEOUT_SECONDS
+    if not _is_in_s3(snapshot):
+        print_err(f"Waiting for the upload of snapshot {name} to S3.")
+    while not _is_in_s3(snapshot):
+        time.sleep(POLL_SECONDS)
+        cluster = run_with_client(run.context, lambda client: get_cluster(client, get_short_name(request.cluster)))
+        listing = run.call(lambda client: client.snapshots.ListSnapshots, request)
+        snapshot = next((item for item in listing.snapshots if item.name == snapshot.name), snapshot)
+        has_failed = "copy-to-s3" in cluster.backups.failing_steps or time.monotonic() >= deadline
+        if has_failed and not _is_in_s3(snapshot):
+            raise FairleadError(
+                f"Snapshot {name} was created, but is not in S3. The controller keeps trying.",
+                f"Run `{run.program} backup` to see the cause.",
+            )
+    return snapshot
+
+
+def _is_in_s3(snapshot: snapshots_pb2.Snapshot) -> bool:
+    return any(copy.location == "s3" for copy in snapshot.copies)
+
+
+def _back_up_volumes(run: OperationRun, cluster: str) -> tuple[str, Sequence[str]]:
+    request = volumes_pb2.BackUpVolumesRequest(cluster=f"clusters/{cluster}", all_volumes=True)
+    change = send_request(run, request).change
+    for warning in change.warnings:
+        print_err(f"Warning: {warning}")
+    operations = follow_operations(run, cluster, change.operations)
+    check_change(volumes_pb2.VolumeChange(operations=operations, skipped=change.skipped), "")
+    claims = [item.claim for item in operations]
+    lines = [f"{len(claims)} backed up to S3 and verified." if claims else "None to back up."]
+    if change.skipped:
+        lines.append(f"Excluded: {', '.join(item.claim for item in change.skipped)}.")
+    return " ".join((*lines, *change.notes)), claims
+
+
+def _back_up_controller(run: OperationRun) -> tuple[str, Sequence[str]]:
+    request = backups_pb2.CreateControllerBackupRequest()
+    backup = run.call(lambda client: client.backups.CreateControllerBackup, request, CREATE_TIMEOUT_SECONDS).backup
+    content = "The database and the pushed images are" if backup.has_images else "The database is"
+    return f"{content} stored in {backup.url}.", [backup.url]
+
+
+def _format_title(part: Part) -> str:
+    return f"{_TITLES[part.kind]} of cluster {part.cluster}" if part.cluster else _TITLES[part.kind]
+
+
+def _format_part(part: Part) -> str:
+    return f"{_MARKS[part.state]} {_format_title(part)}: {part.message}"
+
+
+def _convert_parts(settings: backups_pb2.BackupSettings, parts: Sequence[Part]) -> dict[str, object]:
+    plain = [asdict(part) | {"state": part.state.value, "backups": [*part.backups]} for part in parts]
+    return {"has_s3_storage": settings.HasField("s3"), "parts": plain}

@@ -1,0 +1,308 @@
+"""`fairlead restore`: prompts for what was lost, and runs the existing command that restores it."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shlex
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TypeVar
+
+import typer
+
+from fairlead.api.v1 import snapshots_pb2, volumes_pb2
+from fairlead_cli import contexts
+from fairlead_cli import recovery_choices as choices
+from fairlead_cli.client import Client
+from fairlead_cli.framework.options import (
+    add_global_options,
+    create_command_app,
+    format_examples,
+    get_global_options,
+    run_with_client,
+)
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.prompts import is_interactive, run_prompt
+from fairlead_cli.lookup import get_config, list_clusters, list_nodes
+from fairlead_cli.recovery_choices import Choice, Loss, Situation
+from fairlead_cli.recovery_files import get_recovery_directory
+from fairlead_cli.render.console import print_err
+from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.errors import Invalid, Missing, Refused, Unreachable
+
+T = TypeVar("T")
+LIST_TIMEOUT_SECONDS = 120.0
+EXAMPLES = format_examples("fairlead restore")
+
+app = create_command_app()
+
+
+@app.command(epilog=EXAMPLES)
+def restore(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
+    """Restore what was lost: files, objects or a server.
+
+    Prompts for what was lost: a volume's files, Kubernetes objects, a server, the controller's server, or everything.
+    Then offers the candidates, prints the command that restores your choice, and runs it. That command shows its
+    effects and prompts before it changes anything.
+
+    The command also works while the controller is unreachable. A tenant's member can restore only volumes.
+
+    Without a terminal, or with `-o json` or `-o yaml`, the command only prints the choices with their commands, and
+    exits with code 1.
+    """
+    situation = _read_situation(context)
+    if situation.outage:
+        print_err(f"{situation.outage}\nRestore the controller first. Every other restore requires it.")
+        print_err("If you can start the controller's server again, start it instead.\n")
+    if output is not OutputFormat.TABLE or not is_interactive():
+        _print_templates(context, situation, output)
+        raise Invalid("Nothing was restored, because the command cannot prompt.", "Run one of the commands above.")
+    loss = _select("What was lost?", [(choices.TITLES[loss], loss) for loss in choices.list_losses(situation)])
+    choose = {
+        Loss.VOLUME: _choose_volume,
+        Loss.OBJECTS: _choose_objects,
+        Loss.SERVER: _choose_repair,
+        Loss.CONTROLLER: _choose_takeover,
+        Loss.EVERYTHING: _choose_rebuild,
+    }[loss]
+    with add_global_options(context):
+        choice = choose(context, situation)
+    _run_choice(context, choice)
+
+
+def find_key_copy(context: contexts.Context) -> str:
+    """Return the path of the encryption key that `fairlead install` saved on this machine, or ""."""
+    try:
+        path = get_recovery_directory(context.fleet_id) / "seal.key"
+        return str(path) if path.is_file() else ""
+    except (OSError, Invalid):
+        return ""
+
+
+def _print_templates(context: typer.Context, situation: Situation, output: OutputFormat) -> None:
+    program = get_global_options(context).program
+    templates = {loss: choices.list_templates(loss, situation) for loss in choices.list_losses(situation)}
+    entries = [
+        {"loss": loss.value, "commands": [f"{program} {command}" for command in commands]}
+        for loss, commands in templates.items()
+    ]
+    lines = (f"{choices.TITLES[loss]}:\n{_format_commands(context, commands)}" for loss, commands in templates.items())
+    print_result(output, {"choices": entries}, lambda: "\n".join(lines))
+
+
+def _read_situation(context: typer.Context) -> Situation:
+    # These imports are slow, and `fairlead backup` imports this module.
+    from fairlead_cli.credential_fallback import is_outage
+    from fairlead_cli.membership import find_own_tenant
+
+    async def fetch(client: Client) -> Situation:
+        return Situation(*await asyncio.gather(list_clusters(client), list_nodes(client)))
+
+    name = get_global_options(context).context
+    try:
+        current = contexts.find(name)
+    except Missing as error:
+        if name:
+            raise
+        return Situation(outage=error.message)  # a new machine, after the loss of everything
+    if tenant := find_own_tenant(current):
+        return Situation(tenant_cluster=tenant.cluster)
+    try:
+        return run_with_client(context, fetch)
+    except Unreachable as error:
+        if not is_outage(error):
+            raise
+        return Situation(outage=error.message, survivors=_find_survivors(current), key_path=find_key_copy(current))
+
+
+def _find_survivors(context: contexts.Context) -> list[str]:
+    """Return the control plane nodes in the emergency kubeconfigs whose API servers respond."""
+    from fairlead_cli import emergency_kubeconfig
+    from fairlead_cli.api_server_probe import list_responding
+    from fairlead_cli.kubeconfig_file import get_servers
+
+    survivors: list[str] = []
+    for cluster in emergency_kubeconfig.list_clusters(context):
+        if emergency := emergency_kubeconfig.find_own(context, cluster):
+            servers = {name.partition("@")[2]: server for name, server in get_servers(emergency.config).items()}
+            servers.pop("", None)  # the cluster's endpoint
+            survivors += list_responding(servers, emergency.ca_bundle)
+    return survivors
+
+
+def _choose_volume(context: typer.Context, situation: Situation) -> Choice:
+    cluster = situation.tenant_cluster or _select_cluster(situation)
+    listing = run_with_client(context, lambda client: _list_volumes(client, cluster))
+    for warning in listing.warnings:
+        print_err(f"Warning: {warning}")
+    if not listing.has_s3_storage:
+        raise Refused(
+            "The fleet has no S3 storage, so its volumes have no backups.",
+            "If a bucket has earlier backups, an admin can add it with `fairlead backup set-s3`.",
+        )
+    candidates = choices.list_volume_choices(listing, cluster, time.time())
+    if not candidates:
+        raise Missing(
+            f"No volume backups found in cluster {cluster}.",
+            f"Run `fairlead volume ls --cluster {cluster}` for details.",
+        )
+    if not situation.tenant_cluster:
+        candidates.append(choices.build_missing_volumes(cluster))
+    volume = _select_choice("Which volume?", candidates)
+    return _select_choice("Which backup?", choices.list_backup_choices(listing, volume, time.time()))
+
+
+async def _list_volumes(client: Client, cluster: str) -> volumes_pb2.ListVolumesResponse:
+    request = volumes_pb2.ListVolumesRequest(cluster=f"clusters/{cluster}", page_size=1000)
+    listing = volumes_pb2.ListVolumesResponse()
+    while True:
+        page = await client.call(client.volumes.ListVolumes, request, LIST_TIMEOUT_SECONDS)
+        listing.MergeFrom(page)
+        request.page_token = page.next_page_token
+        if not page.next_page_token:
+            return listing
+
+
+def _choose_objects(context: typer.Context, situation: Situation) -> Choice:
+    return _choose_snapshot(context, _select_cluster(situation))
+
+
+def _choose_snapshot(context: typer.Context, cluster: str) -> Choice:
+    request = snapshots_pb2.ListSnapshotsRequest(cluster=f"clusters/{cluster}")
+    listing = run_with_client(
+        context, lambda client: client.call(client.snapshots.ListSnapshots, request, LIST_TIMEOUT_SECONDS)
+    )
+    candidates = choices.list_snapshot_choices(listing, time.time())
+    if not candidates:
+        raise Missing(
+            f"Cluster {cluster} has no etcd snapshot that can be restored.",
+            f"If you have a snapshot file, run `fairlead snapshot restore --from-file FILE --cluster {cluster}`.",
+        )
+    if len(candidates) < len(listing.snapshots):
+        print_err(f"To list all snapshots, run `{get_global_options(context).program} snapshot ls {cluster}`.")
+    return _select_choice("Which snapshot?", candidates)
+
+
+def _choose_repair(context: typer.Context, situation: Situation) -> Choice:
+    from fairlead_cli.install.takeover.next_steps import list_repair_commands  # imports pydantic
+
+    damaged = [
+        (f"{', '.join(failed)} (cluster {get_short_name(cluster.name)})", cluster)
+        for cluster in situation.clusters
+        if (failed := choices.list_failed_nodes(situation.nodes, cluster.name))
+    ]
+    if not damaged:
+        raise Missing(
+            "No node of any cluster is unreachable.",
+            "Run `fairlead node ls`. To replace a running node, run `fairlead node replace NODE`.",
+        )
+    print_err(
+        f"Unreachable: {'; '.join(label for label, _ in damaged)}. If you can start a server again, do so instead."
+    )
+    cluster = _select("Which server?", damaged)
+    name = get_short_name(cluster.name)
+    config = run_with_client(context, lambda client: get_config(client, name))
+    commands = list_repair_commands(cluster, config, situation.nodes)
+    step = _select_choice("Run these steps in order. Which is next?", choices.list_repair_choices(commands, name))
+    if "SNAPSHOT" in step.command:
+        return replace(_choose_snapshot(context, name), next_steps=step.next_steps)
+    if "NEW" in step.command:
+        is_node = "--with" in step.command
+        server = _ask("Name of the new node" if is_node else "SSH destination of the new server ([USER@]HOST)")
+        return replace(step, command=[server if word == "NEW" else word for word in step.command])
+    return step
+
+
+def _choose_takeover(context: typer.Context, situation: Situation) -> Choice:
+    if not situation.outage:
+        raise Refused(
+            "The controller responds, so it needs no takeover.",
+            "To restore an earlier database, run `fairlead controller --host HOST restore --from FILE|URL`.",
+        )
+    if situation.survivors:
+        print_err(f"These servers respond: {', '.join(situation.survivors)}.")
+    host = _ask("SSH destination of a surviving server ([USER@]HOST)", next(iter(situation.survivors), None))
+    takeover = choices.build_takeover(host)
+    if not situation.key_path and (key := _ask_path("Your copy of seal.key (empty if the server has the key)", "")):
+        return replace(takeover, command=(*takeover.command, "--key-file", key))
+    return takeover
+
+
+def _choose_rebuild(context: typer.Context, situation: Situation) -> Choice:
+    if not situation.outage:
+        if candidates := choices.list_rebuild_choices(situation):
+            return _select_choice("Which cluster?", candidates)
+        raise Refused(
+            "The controller responds, and no cluster has lost all of its servers.",
+            "Run `fairlead restore` again, and choose a server or Kubernetes objects.",
+        )
+    if situation.survivors:
+        print_err(f"Warning: These servers still respond: {', '.join(situation.survivors)}. A takeover loses less.")
+    host = _ask("SSH destination of the controller's new server ([USER@]HOST)")
+    origin = _ask_path("Backup of the controller (s3://BUCKET/PREFIX or a file)")
+    options = {"--key-file": _ask_path("Your copy of seal.key", situation.key_path or None)}
+    if origin.startswith("s3://"):
+        options["--s3-credentials-file"] = _ask_path("File with the S3 access key")
+        options["--s3-endpoint"] = _ask("URL of the S3 server (empty for Amazon S3)", "")
+        options["--s3-region"] = _ask("Region of the bucket (empty for us-east-1)", "")
+    options["--address"] = _ask("Address at which nodes reach the new server (empty for the previous address)", "")
+    return choices.build_controller_restore(host, origin, options)
+
+
+def _run_choice(context: typer.Context, choice: Choice) -> None:
+    """Run a command as if the user had typed it, and exit with its code."""
+    options = get_global_options(context)
+    print_err(f"\nRunning: {options.program} {shlex.join(choice.command)}\n")
+    arguments = [f"--context={options.context}", *choice.command]
+    code = context.find_root().command.main(args=arguments, prog_name="fairlead", standalone_mode=False)
+    if code:
+        raise typer.Exit(code)
+    if choice.next_steps:
+        print_err(f"\nNext steps:\n{_format_commands(context, choice.next_steps)}")
+
+
+def _format_commands(context: typer.Context, commands: Sequence[str]) -> str:
+    program = get_global_options(context).program
+    return "\n".join(f"  {line}" if line.startswith("#") else f"  {program} {line}" for line in commands)
+
+
+def _select_cluster(situation: Situation) -> str:
+    names = [get_short_name(cluster.name) for cluster in situation.clusters]
+    if not names:
+        raise Missing("No clusters found.", "Run `fairlead context ls` to check that you use the right controller.")
+    return _select("Which cluster?", [(name, name) for name in names])
+
+
+def _select_choice(question: str, candidates: Sequence[Choice]) -> Choice:
+    return _select(question, [(choice.label, choice) for choice in candidates])
+
+
+def _select(question: str, entries: Sequence[tuple[str, T]]) -> T:
+    """Prompt for one of the labeled entries, unless there is only one."""
+    if len(entries) == 1:
+        return entries[0][1]
+    numbered = {str(number): entry for number, entry in enumerate(entries, 1)}
+    print_err("\n".join((question, *(f"{number:>4}. {label}" for number, (label, _) in numbered.items()))))
+    while (answer := _ask(f"Number (1-{len(entries)})")) not in numbered:
+        print_err("Enter one of the numbers, or press Ctrl-C to cancel.")
+    return numbered[answer][1]
+
+
+def _ask_path(question: str, default: str | None = None) -> str:
+    """Prompt for a path. No shell expands the answer."""
+    return os.path.expanduser(_ask(question, default))  # noqa: PTH111 - `Path` would change s3://
+
+
+def _ask(question: str, default: str | None = None) -> str:
+    """Prompt for a line, which must not be empty unless there is a default. Raises `Invalid` if the input ends."""
+    while True:
+        line = run_prompt(lambda: str(typer.prompt(question, default, show_default=bool(default), err=True)), None)
+        if line is None:
+            raise Invalid("No answer was entered. Nothing was changed.")
+        answer = line.strip()
+        if answer.startswith("-"):  # it would become an option, such as -y
+            print_err("The answer must not start with a dash.")
+        elif answer or default == "":
+            return answer

@@ -1,0 +1,134 @@
+"""`fairlead backup` reports every gap, and `fairlead backup now` backs up everything that it can."""
+
+from __future__ import annotations
+
+import json
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from fairlead_cli.commands import backup_now
+from fairlead_controller.model.backups.s3_settings import S3Settings
+from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
+from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
+from fairlead_testing.controller.volume_world import DATA, World
+from fairlead_wire.errors import Refused
+
+BACKUP = ControllerBackup("s3://bucket/fleet/controller/1.db.enc", 1000.0)
+
+
+@pytest.fixture
+def world(beside, monkeypatch, tmp_path):
+    """A cluster with volumes. Its agents cannot create snapshots."""
+    monkeypatch.setattr(backup_now, "_create_snapshot", lambda *_: ("Created.", ["lab-1"]))
+    return World(beside, monkeypatch, tmp_path)
+
+
+@pytest.fixture
+def agent(beside, fairlead, spec, monkeypatch):
+    """The agent of a cluster that has snapshots, but no volumes."""
+    monkeypatch.setattr(backup_now, "POLL_SECONDS", 0.01)
+    monkeypatch.setattr(backup_now, "_back_up_volumes", lambda *_: ("None to back up.", []))
+    fake = beside.agent("lab-1")
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    return beside.do(beside.keep(run_snapshot_agent(fake, is_current=True)))
+
+
+@pytest.fixture
+def controller_backups(beside, monkeypatch):
+    backups = AsyncMock(get_status=Mock(return_value=ControllerBackupStatus(True, BACKUP)))
+    backups.create.return_value = BACKUP
+    backups.check_storage.return_value = False
+    monkeypatch.setitem(vars(beside.server.deps), "controller_backups", backups)
+    return backups
+
+
+@pytest.fixture
+def s3(beside, controller_backups):
+    beside.store(lambda stored: stored.s3_settings.put(S3Settings("bucket", "id", "secret", "https://s3.invalid")))
+    beside.server.storages.with_s3 = True
+
+
+def read_coverage(fairlead, *words):
+    result = fairlead("backup", *words, "-o", "json")
+    assert result.code == 0, result
+    return {item["kind"]: item for item in json.loads(result.out)["coverage"]}
+
+
+def list_gaps(fairlead):
+    return {kind: [gap["code"] for gap in item["gaps"]] for kind, item in read_coverage(fairlead).items()}
+
+
+def back_up(fairlead):
+    result = fairlead("backup", "now", "-o", "json")
+    return result.code, {part["kind"]: part["state"] for part in json.loads(result.out)["parts"]}
+
+
+def test_every_spelling_shows_the_coverage(fairlead):
+    for words in ((), ("show",), ("ls",), ("status",)):
+        assert [*read_coverage(fairlead, *words)] == ["controller", "images", "key"]
+    assert "backup set-s3" in fairlead("backup").out
+    assert fairlead("backup", "-o", "json", "now").code == 1
+
+
+def test_without_s3_a_snapshot_is_created(agent, fairlead):
+    assert "no-snapshot" in list_gaps(fairlead)["etcd"]
+    code, states = back_up(fairlead)
+    assert (code, states["etcd"], states["controller"], len(agent.names)) == (0, "succeeded", "not-covered", 1)
+    etcd = read_coverage(fairlead)["etcd"]
+    assert (etcd["locations"][0], etcd["off_site"]["state"]) == ("nodes/lab-1", "no_storage")
+    assert fairlead("backup", "snapshot", "verify", agent.names[0]).code == 0
+    assert read_coverage(fairlead)["etcd"]["verified"]
+
+
+def test_without_s3_volumes_are_not_covered(world, fairlead):
+    fairlead("volume", "ls")
+    assert (back_up(fairlead)[1]["volumes"], world.list_operations()) == ("not-covered", [])
+    assert list_gaps(fairlead)["volumes"] == ["no-s3", "volumes-not-scheduled", "volumes-excluded"]
+
+
+def test_snapshot_is_in_s3_when_the_command_returns(agent, s3, fairlead):
+    assert back_up(fairlead)[0] == 0
+    assert "s3" in read_coverage(fairlead)["etcd"]["locations"]
+
+
+def test_with_s3_volumes_and_the_controller_are_backed_up(world, s3, fairlead):
+    covered = dict.fromkeys(("etcd", "volumes", "controller"), "succeeded")
+    assert back_up(fairlead) == (0, {**covered, "images": "not-covered"})
+    assert [item.claim for item in world.list_operations()] == [DATA.claim]
+    coverage = read_coverage(fairlead)
+    assert coverage["volumes"]["locations"] == coverage["controller"]["locations"] == ["s3"]
+    assert list_gaps(fairlead)["images"] == ["images-not-included"]
+
+
+def test_failed_volume_does_not_stop_the_other_parts(world, s3, fairlead):
+    world.errors["verify"] = Refused("Damaged.")
+    code, states = back_up(fairlead)
+    assert (code, states["volumes"], states["controller"]) == (1, "failed", "succeeded")
+
+
+def test_snapshot_that_does_not_reach_s3_is_a_failure(beside, agent, s3, fairlead, monkeypatch):
+    beside.server.storages.with_s3 = False
+    monkeypatch.setattr(backup_now, "UPLOAD_TIMEOUT_SECONDS", 0.0)
+    code, states = back_up(fairlead)
+    assert (code, states["etcd"], states["volumes"]) == (1, "failed", "succeeded")
+
+
+def test_dry_run_backs_up_nothing(world, s3, controller_backups, fairlead):
+    parts = json.loads(fairlead("backup", "now", "--dry-run", "-o", "json").out)["parts"]
+    assert [part["kind"] for part in parts if part["state"] == "planned"] == ["etcd", "volumes", "controller"]
+    assert (world.list_operations(), controller_backups.create.called) == ([], False)
+
+
+def test_terminal_user_can_decline_the_freeze(world, s3, fairlead, monkeypatch):
+    monkeypatch.setattr("fairlead_cli.framework.prompts.is_interactive", lambda: True)
+    assert (fairlead("backup", "now").code, world.list_operations()) == (1, [])
+    assert fairlead("backup", "now", "-y").code == 0
+
+
+def test_set_s3_names_the_missing_volume_setting(world, controller_backups, fairlead, tmp_path):
+    fairlead("volume", "ls")
+    (secret := tmp_path / "secret").write_text("secret")
+    result = fairlead("backup", "set-s3", "s3://bucket", "--access-key-id", "id", "--secret-key-file", str(secret))
+    assert result.code == 0
+    assert "backups: {volumes: true}" in result.err
