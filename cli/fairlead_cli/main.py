@@ -14,11 +14,10 @@ from typing import Annotated, Any, NoReturn
 import typer
 
 from fairlead_cli import request_id
-from fairlead_cli.framework.aliases import normalize_arguments
+from fairlead_cli.framework.aliases import find_hint, normalize_arguments
 from fairlead_cli.framework.command_group import resolve_with_hint, rewrite_help_command
-from fairlead_cli.framework.context_option import CONTEXT_HELP
-from fairlead_cli.framework.lazy import COMPLETION_ENV, LazyCommand, create_lazy_group
-from fairlead_cli.framework.options import GlobalOptions, format_examples
+from fairlead_cli.framework.lazy import COMPLETION_ENV, LazyCommand, collect_short_forms, create_lazy_group
+from fairlead_cli.framework.options import GlobalOptions
 from fairlead_cli.render.errors import print_error, print_usage_error
 from fairlead_cli.render.escaping import escaping_output
 from fairlead_cli.render.suggestions import format_usage_error
@@ -26,113 +25,161 @@ from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.util.pasted_secrets import hiding_pasted_secrets, reject_private_key
 
 SECTIONS = {
-    "Getting started": {
-        "lab": LazyCommand("fairlead_cli.commands.lab:app", "Run a local test cluster in Docker containers."),
+    "Everyday commands": {
         "install": LazyCommand(
             "fairlead_cli.commands.install:install_app", "Install Fairlead and Kubernetes on servers over SSH."
         ),
         "status": LazyCommand("fairlead_cli.commands.status:app", "Show the health of sites, clusters and nodes."),
-        "kubeconfig": LazyCommand(
-            "fairlead_cli.commands.access.kubeconfig:app", "Get a kubeconfig to access a cluster with kubectl."
-        ),
-    },
-    "Clusters": {
+        "why": LazyCommand("fairlead_cli.commands.why:app", "Diagnose problems and suggest fixes."),
         "plan": LazyCommand("fairlead_cli.commands.plan:app", "Preview the changes that a spec would make (dry run)."),
-        "rehearse": LazyCommand(
-            "fairlead_cli.commands.rehearse:app", "Test an upgrade or new flags on an etcd snapshot."
-        ),
         "apply": LazyCommand("fairlead_cli.commands.apply:app", "Create or update a cluster from a spec."),
         "update": LazyCommand(
             "fairlead_cli.commands.update:app", "Update a cluster's programs to their newest patches."
         ),
-        "cluster": LazyCommand("fairlead_cli.commands.clusters:app", "Manage clusters."),
-        "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Watch, pause, approve and undo operations."),
-        "certs": LazyCommand("fairlead_cli.commands.keys.certs:app", "List and rotate certificates and CAs."),
-        "secrets": LazyCommand("fairlead_cli.commands.keys.secrets:app", "Rotate the encryption key for Secrets."),
-        "tunnel": LazyCommand("fairlead_cli.commands.tunnel:app", "Forward a local port to a cluster's API server."),
-    },
-    "Nodes": {
-        "node": LazyCommand("fairlead_cli.commands.node.app:app", "Manage nodes."),
-        "agents": LazyCommand("fairlead_cli.commands.agents:app", "Upgrade the agents on the fleet's nodes."),
-        "token": LazyCommand("fairlead_cli.commands.access.tokens:app", "Manage join tokens."),
-        "provision": LazyCommand(
-            "fairlead_cli.commands.provision:app", "Generate user data that joins servers at first boot."
+        "kubeconfig": LazyCommand(
+            "fairlead_cli.commands.access.kubeconfig:app", "Get a kubeconfig to access a cluster with kubectl."
         ),
-        "docker": LazyCommand("fairlead_cli.docker.app:app", "Run Docker commands on nodes."),
-    },
-    "Backup and recovery": {
-        "snapshot": LazyCommand("fairlead_cli.commands.snapshots:app", "Back up and restore etcd with snapshots."),
-        "volume": LazyCommand(
-            "fairlead_cli.commands.volumes:app", "Back up, restore and move persistent volumes (PVCs)."
-        ),
-        "backup": LazyCommand("fairlead_cli.commands.backups:app", "Manage S3 storage and back up the controller."),
-        "controller": LazyCommand(
-            "fairlead_cli.commands.controller:app", "Back up, restore or administer the controller over SSH."
-        ),
-        "fleet": LazyCommand("fairlead_cli.commands.fleet:app", "Show fleet status, confirm a restore, rotate the CA."),
-    },
-    "Images": {
-        "images": LazyCommand("fairlead_cli.commands.images.app:app", "Build images and manage the fleet's registry."),
-        "bundle": LazyCommand("fairlead_cli.commands.bundle:app", "Manage image bundles for air-gapped installation."),
-        "registry": LazyCommand(
-            "fairlead_cli.commands.registries:app", "Manage registry mirrors, credentials and private CAs."
-        ),
-        "proxy": LazyCommand("fairlead_cli.commands.proxy:app", "Manage the HTTP proxy for image pulls."),
-    },
-    "Monitoring and troubleshooting": {
-        "why": LazyCommand("fairlead_cli.commands.why:app", "Diagnose problems and suggest fixes."),
-        "events": LazyCommand("fairlead_cli.commands.events:app", "List events and their causes, oldest first."),
+        "web": LazyCommand("fairlead_cli.commands.web:app", "Open the web dashboard and manage its sessions."),
         "notify": LazyCommand(
             "fairlead_cli.commands.notify:app", "Send alerts to email, Slack, Telegram, ntfy or a webhook."
         ),
-        "web": LazyCommand("fairlead_cli.commands.web:app", "Open the web dashboard and manage its sessions."),
-        "top": LazyCommand("fairlead_cli.commands.top:app", "Monitor the fleet in a live terminal UI."),
-        "metrics": LazyCommand("fairlead_cli.commands.metrics:app", "Access Prometheus metrics."),
-        "support": LazyCommand("fairlead_cli.commands.support:app", "Collect diagnostics into a support bundle."),
-    },
-    "Users and access": {
-        "user": LazyCommand("fairlead_cli.commands.access.users:app", "Manage users and their roles (RBAC)."),
-        "tenant": LazyCommand("fairlead_cli.commands.tenants:app", "Show the quotas and usage of tenants."),
         "login": LazyCommand(
             "fairlead_cli.commands.access.login:app", "Log in with an invitation or single sign-on (OIDC)."
         ),
-        "sso": LazyCommand("fairlead_cli.commands.access.sso:app", "Manage single sign-on (OIDC) and group roles."),
-        "context": LazyCommand(
-            "fairlead_cli.commands.access.context:app", "Manage contexts (saved controller connections)."
-        ),
-        "kubeconfigs": LazyCommand(
-            "fairlead_cli.commands.access.kubeconfig_list:app", "List the static kubeconfigs that have not expired."
-        ),
-        "credential": LazyCommand(
-            "fairlead_cli.commands.access.credential:app",
-            "Print a short-lived credential for kubectl (exec plugin).",
-            hidden=True,
-        ),
-        "audit": LazyCommand("fairlead_cli.commands.access.audit:app", "View, export and verify the audit log."),
     },
-    "Other": {
-        "uninstall": LazyCommand(
-            "fairlead_cli.commands.install:uninstall_app", "Remove Fairlead and its clusters from servers."
+    "Backup and recovery": {
+        "backup": LazyCommand("fairlead_cli.commands.backups:app", "Show, create and configure all backups."),
+        "volume": LazyCommand(
+            "fairlead_cli.commands.volumes:app", "Back up, restore and move persistent volumes (PVCs)."
         ),
-        "files": LazyCommand("fairlead_cli.commands.files:app", "List or print the files that ship with Fairlead."),
-        "version": LazyCommand("fairlead_cli.commands.version:app", "Show the client and controller versions."),
-        "completion": LazyCommand("fairlead_cli.commands.completion:app", "Generate a shell completion script."),
+    },
+    "Management commands": {
+        "node": LazyCommand(
+            "fairlead_cli.commands.node.app:app",
+            "Manage nodes and join tokens.",
+            nested={
+                "token": LazyCommand("fairlead_cli.commands.access.tokens:app", "Manage join tokens."),
+                "provision": LazyCommand(
+                    "fairlead_cli.commands.provision:app", "Generate user data that joins servers at first boot."
+                ),
+            },
+        ),
+        "cluster": LazyCommand(
+            "fairlead_cli.commands.clusters:app",
+            "Manage clusters and their certificates, and list events.",
+            nested={
+                "certs": LazyCommand("fairlead_cli.commands.keys.certs:app", "List and rotate certificates and CAs."),
+                "secrets": LazyCommand(
+                    "fairlead_cli.commands.keys.secrets:app", "Rotate the encryption key for Secrets."
+                ),
+                "tunnel": LazyCommand(
+                    "fairlead_cli.commands.tunnel:app", "Forward a local port to a cluster's API server."
+                ),
+                "rehearse": LazyCommand(
+                    "fairlead_cli.commands.rehearse:app", "Test an upgrade or new flags on an etcd snapshot."
+                ),
+                "events": LazyCommand(
+                    "fairlead_cli.commands.events:app", "List events and their causes, oldest first."
+                ),
+                "kubeconfigs": LazyCommand(
+                    "fairlead_cli.commands.access.kubeconfig_list:app",
+                    "List the static kubeconfigs that have not expired.",
+                ),
+            },
+        ),
+        "rollout": LazyCommand("fairlead_cli.commands.rollout:app", "Watch, pause, approve and undo operations."),
+        "images": LazyCommand(
+            "fairlead_cli.commands.images.app:app",
+            "Manage images, registries and air-gapped bundles.",
+            nested={
+                "bundle": LazyCommand(
+                    "fairlead_cli.commands.bundle:app", "Manage image bundles for air-gapped installation."
+                ),
+                "registry": LazyCommand(
+                    "fairlead_cli.commands.registries:app", "Manage registry mirrors, credentials and private CAs."
+                ),
+                "proxy": LazyCommand("fairlead_cli.commands.proxy:app", "Manage the HTTP proxy for image pulls."),
+            },
+        ),
+        "user": LazyCommand(
+            "fairlead_cli.commands.access.users:app",
+            "Manage users, roles (RBAC), single sign-on and contexts.",
+            nested={
+                "sso": LazyCommand(
+                    "fairlead_cli.commands.access.sso:app", "Manage single sign-on (OIDC) and group roles."
+                ),
+                "context": LazyCommand(
+                    "fairlead_cli.commands.access.context:app", "Manage contexts (saved controller connections)."
+                ),
+                "audit": LazyCommand(
+                    "fairlead_cli.commands.access.audit:app", "View, export and verify the audit log."
+                ),
+            },
+        ),
+        "tenant": LazyCommand("fairlead_cli.commands.tenants:app", "Show the quotas and usage of tenants."),
+        "fleet": LazyCommand(
+            "fairlead_cli.commands.fleet:app",
+            "Manage the controller and agents, or uninstall Fairlead.",
+            nested={
+                "controller": LazyCommand(
+                    "fairlead_cli.commands.controller:app", "Back up, restore or administer the controller over SSH."
+                ),
+                "agents": LazyCommand("fairlead_cli.commands.agents:app", "Upgrade the agents on the fleet's nodes."),
+                "metrics": LazyCommand("fairlead_cli.commands.metrics:app", "Access Prometheus metrics."),
+                "top": LazyCommand("fairlead_cli.commands.top:app", "Monitor the fleet in a live terminal UI."),
+                "support": LazyCommand(
+                    "fairlead_cli.commands.support:app", "Collect diagnostics into a support bundle."
+                ),
+                "files": LazyCommand(
+                    "fairlead_cli.commands.files:app", "List or print the files that ship with Fairlead."
+                ),
+                "uninstall": LazyCommand(
+                    "fairlead_cli.commands.install:uninstall_app", "Remove Fairlead and its clusters from servers."
+                ),
+            },
+        ),
+        "docker": LazyCommand("fairlead_cli.docker.app:app", "Run Docker commands on nodes."),
+        "lab": LazyCommand("fairlead_cli.commands.lab:app", "Run a local test cluster in Docker containers."),
     },
 }
-COMMANDS = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
+"""The command list of `fairlead --help`, which must fit 40 lines. Prefer `nested` to a new line."""
+_UNLISTED_COMMANDS = {
+    "version": LazyCommand("fairlead_cli.commands.version:app", "Show the client and controller versions."),
+    "completion": LazyCommand("fairlead_cli.commands.completion:app", "Generate a shell completion script."),
+    "credential": LazyCommand(
+        "fairlead_cli.commands.access.credential:app",
+        "Print a short-lived credential for kubectl (exec plugin).",
+        hidden=True,
+    ),
+    # The short form of `backup snapshot`.
+    "snapshot": LazyCommand(
+        "fairlead_cli.commands.snapshots:app", "Back up and restore etcd with snapshots.", hidden=True
+    ),
+}
+_LISTED_COMMANDS = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
+COMMANDS = _LISTED_COMMANDS | _UNLISTED_COMMANDS | collect_short_forms(_LISTED_COMMANDS)
+_HELP_FOOTER = (
+    "Start with `fairlead install web-1 web-2 web-3`, or try `fairlead lab up`.",
+    "Other commands: `fairlead version`, `fairlead completion`.",
+)
 
 
 class RootGroup(create_lazy_group(COMMANDS)):  # type: ignore[misc]
     """The top-level command group, which also accepts kubectl, kind and docker commands or names their equivalent."""
 
     def get_heading(self, name: str) -> str:
-        """Return the section that contains a command."""
-        return next(heading for heading, commands in SECTIONS.items() if name in commands)
+        """Return the section that contains a command, or an empty string."""
+        return next((heading for heading, commands in SECTIONS.items() if name in commands), "")
+
+    def format_epilog(self, ctx: Any, formatter: Any) -> None:
+        """Write the last lines of the help without indentation or wrapping."""
+        formatter.write_paragraph()
+        formatter.write("\n".join(_HELP_FOOTER))
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Resolve a subcommand after translating aliases, and point Docker commands to `fairlead docker`."""
         arguments = normalize_arguments(rewrite_help_command(ctx, args), COMMANDS)
-        if arguments[0] not in COMMANDS:
+        if arguments[0] not in COMMANDS and not find_hint(arguments):
             from fairlead_cli.docker.app import COMMANDS as DOCKER_COMMANDS
 
             if arguments[0] in DOCKER_COMMANDS:
@@ -160,21 +207,17 @@ def _print_version(requested: bool) -> None:
         raise typer.Exit
 
 
-@app.callback(
-    invoke_without_command=True,
-    epilog=format_examples(
-        "fairlead lab up                      # create a cluster on this machine",
-        "fairlead install web-1 web-2 web-3   # create a cluster on your servers",
-        "fairlead plan -f cluster.yaml        # preview the changes",
-        "fairlead apply -f cluster.yaml       # create or update the cluster",
-        "fairlead kubeconfig lab --merge      # connect kubectl to the cluster",
-    ),
-)
+@app.callback(invoke_without_command=True)
 def root(
     context: typer.Context,
     name: Annotated[
         str,
-        typer.Option("--context", envvar="FAIRLEAD_CONTEXT", metavar="CONTEXT", help=CONTEXT_HELP),
+        typer.Option(
+            "--context",
+            envvar="FAIRLEAD_CONTEXT",
+            metavar="CONTEXT",
+            help="Context name or file. Default: the current context.",
+        ),
     ] = "",
     version: Annotated[
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version and exit.")

@@ -10,6 +10,7 @@ from typing import Any
 import typer
 
 from fairlead_agent.app import app as agent_app
+from fairlead_cli.main import COMMANDS
 from fairlead_cli.main import app as cli_app
 from fairlead_controller.app import app as controller_app
 from reference_pages.markdown import escape_text, format_table
@@ -34,7 +35,7 @@ def render_cli_reference() -> str:
     for context in contexts:
         path = context.command_path
         identity = inspect.unwrap(context.command.callback) if not hasattr(context.command, "commands") else path
-        blocks.append(f"{'##' if path.count(' ') < 2 else '###'} {path}")
+        blocks.append(f"{'#' * max(2, len(path.split()))} {path}")
         if (first_path := first_paths.setdefault(identity, path)) != path:
             blocks.append(f"Same as {_format_link(first_path, first_path)}.")
         else:
@@ -55,6 +56,8 @@ def _render_command(context: Any) -> Iterator[str]:
     command, path = context.command, context.command_path
     yield from _render_paragraphs(command.help or "")
     yield f"```text\nUsage: {' '.join([path, *command.collect_usage_pieces(context)])}\n```"
+    if short_form := _find_short_form(path):
+        yield f"Short form: `{short_form}`."
     if subcommands := {name: listed for name, listed in getattr(command, "commands", {}).items() if not listed.hidden}:
         rows = [
             (_format_link(name, f"{path} {name}"), escape_text(listed.get_short_help_str(1000)))
@@ -69,6 +72,14 @@ def _render_command(context: Any) -> Iterator[str]:
     if rows := [(_format_usage(usage), escape_text(text)) for usage, text in filter(None, records)]:
         yield format_table(("Argument or flag", "Description"), rows)
     yield from _render_paragraphs(command.epilog or "")
+
+
+def _find_short_form(path: str) -> str:
+    """Return the hidden top-level spelling of a nested command, or an empty string."""
+    match path.split():
+        case ["fairlead", group, name] if name in COMMANDS[group].nested or (group, name) == ("backup", "snapshot"):
+            return f"fairlead {name}"
+    return ""
 
 
 def _render_paragraphs(text: str) -> Iterator[str]:

@@ -21,8 +21,8 @@ from fairlead_wire.protocol.snapshots import parse_cluster_name
 
 _SPEC_WITHOUT_CHARTS = "cluster.before-restore.yaml"
 EXAMPLES = format_examples(
-    "fairlead cluster export lab --out lab-export",
-    "fairlead cluster export lab --out lab-export --snapshot lab-20260724-101500",
+    "fairlead cluster export --out main-export",
+    "fairlead cluster export --out main-export --snapshot main-20260724-101500",
 )
 
 

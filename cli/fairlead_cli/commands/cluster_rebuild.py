@@ -26,7 +26,7 @@ from fairlead_wire.reasons import Reason
 RETRY_SECONDS = 10.0
 CLOCK_TOLERANCE_SECONDS = 3_600
 EXAMPLES = format_examples(
-    "fairlead cluster rebuild prod", "fairlead cluster rebuild prod --control-plane new-1 --yes prod"
+    "fairlead cluster rebuild main", "fairlead cluster rebuild main --control-plane new-1 --yes main"
 )
 
 

@@ -48,7 +48,7 @@ from fairlead_wire.display.formatting import format_duration, get_short_name, to
 # The planner's etcd data directory on control plane nodes.
 ETCD_DATA = "/var/lib/etcd/data"
 
-app = create_group_app("cluster", "Manage clusters.")
+app = create_group_app("cluster", "Manage clusters and their certificates, and list events.")
 app.command("plan", epilog=plan.EXAMPLES)(plan.plan)
 app.command("apply", epilog=apply.EXAMPLES)(apply.apply)
 app.command("recover", epilog=RECOVER_EXAMPLES)(recover)
@@ -57,11 +57,7 @@ app.command("export", epilog=cluster_export.EXAMPLES)(cluster_export.export)
 app.command("hook-logs", epilog=hook_logs.EXAMPLES)(hook_logs.hook_logs)
 
 
-@app.command(
-    epilog=format_examples(
-        "fairlead cluster validate -f cluster.yaml", "fairlead cluster validate -f cluster.yaml --effective"
-    )
-)
+@app.command(epilog=format_examples("fairlead cluster validate", "fairlead cluster validate --effective"))
 def validate(
     context: typer.Context,
     file: SpecFileOption,
@@ -130,7 +126,7 @@ def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> N
     print_list(output, [to_plain(item) for item in clusters], names, lambda wide: format_clusters_table(clusters, wide))
 
 
-@app.command(epilog=format_examples("fairlead cluster show lab", "fairlead cluster show lab --spec > cluster.yaml"))
+@app.command(epilog=format_examples("fairlead cluster show", "fairlead cluster show --spec > cluster.yaml"))
 def show(
     context: typer.Context,
     name: ClusterName,
@@ -159,9 +155,9 @@ def show(
 
 @app.command(
     epilog=format_examples(
-        "fairlead cluster delete lab            # prompt for confirmation and keep the etcd data",
-        "fairlead cluster delete lab --yes lab  # skip the confirmation prompt",
-        "fairlead cluster delete lab --destroy-data",
+        "fairlead cluster delete main             # prompt for confirmation and keep the etcd data",
+        "fairlead cluster delete main --yes main  # skip the confirmation prompt",
+        "fairlead cluster delete main --destroy-data",
     )
 )
 def delete(

@@ -20,8 +20,8 @@ app = create_command_app()
 
 @app.command(
     epilog=format_examples(
-        "fairlead events --cluster lab --without docker-called",
-        "fairlead events --follow --node lab-1",
+        "fairlead events --cluster main --without docker-called",
+        "fairlead events --follow --node web-1",
         "fairlead events --follow -o json | jq -r .message",
     )
 )

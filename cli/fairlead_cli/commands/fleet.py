@@ -22,7 +22,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Invalid
 
-app = create_group_app("fleet", "Show fleet status, confirm a restore, rotate the CA.")
+app = create_group_app("fleet", "Manage the controller and agents, or uninstall Fairlead.")
 
 
 @app.command(epilog=format_examples("fairlead fleet show", "fairlead fleet show -o json"))

@@ -15,7 +15,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.display.log_excerpts import indent_excerpt
 
-EXAMPLES = format_examples("fairlead cluster hook-logs", "fairlead cluster hook-logs lab -o json")
+EXAMPLES = format_examples("fairlead cluster hook-logs", "fairlead cluster hook-logs main -o json")
 _NO_LOGS = (
     "No hook logs found. A log is available until its release changes again, and while a control plane node is "
     "connected. Run `fairlead status` to check the releases."

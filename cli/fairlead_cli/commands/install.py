@@ -87,7 +87,7 @@ PreviewFlag = Annotated[bool, typer.Option("--dry-run", help="Check the servers 
 
 NODE_RECONNECT_EXAMPLES = format_examples("fairlead node reconnect admin@web-2 admin@web-3")
 NODE_ADD_EXAMPLES = format_examples(
-    "fairlead node add admin@web-4 admin@web-5", "fairlead node add gpu-1 --cluster prod --label gpu=a100"
+    "fairlead node add admin@web-4 admin@web-5", "fairlead node add gpu-1 --cluster main --label gpu=a100"
 )
 
 

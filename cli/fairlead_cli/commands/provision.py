@@ -31,10 +31,10 @@ app = create_command_app()
 
 @app.command(
     epilog=format_examples(
-        "fairlead provision cloud-init --cluster prod --count 12 --out prod.yaml",
+        "fairlead provision cloud-init --cluster main --count 12 --out main.yaml",
         "openstack server create --user-data prod.yaml --max 12 …",
-        "fairlead provision ignition --cluster prod --label zone=a --out flatcar.json",
-        "fairlead provision script --cluster prod | ssh root@SERVER sh",
+        "fairlead provision ignition --cluster main --label zone=a --out flatcar.json",
+        "fairlead provision script --cluster main | ssh root@SERVER sh",
     )
 )
 def provision(

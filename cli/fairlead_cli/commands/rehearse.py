@@ -27,9 +27,9 @@ UPGRADE_CHECKS = ("current-revision", "removed-apis", "disruption-budgets")
 EXIT_FAILED = 1
 EXIT_INTERRUPTED = 130
 EXAMPLES = format_examples(
-    "fairlead rehearse -f cluster.yaml && fairlead apply -f cluster.yaml",
-    "fairlead rehearse -f cluster.yaml --snapshot lab-20260724-101500",
-    "fairlead rehearse -f cluster.yaml -o json | jq .problems",
+    "fairlead rehearse && fairlead apply",
+    "fairlead rehearse --snapshot main-20260724-101500",
+    "fairlead rehearse -o json | jq .problems",
 )
 SnapshotOption = Annotated[
     str,

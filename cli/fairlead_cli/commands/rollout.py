@@ -14,7 +14,7 @@ from fairlead_cli.commands.fleet_ca.rotate import rotate_ca, show_rotation
 from fairlead_cli.commands.node.reboot import cancel_reboot
 from fairlead_cli.commands.rollout_activities import fetch_activities, follow_activities, format_other_activities
 from fairlead_cli.commands.rollout_undo import undo_rollout
-from fairlead_cli.framework.cluster_argument import find_only_cluster
+from fairlead_cli.framework.cluster_argument import DEFAULT_HELP, PROMPTED_DEFAULT_HELP, find_only_cluster, will_prompt
 from fairlead_cli.framework.operation import (
     OperationRun,
     handle_interrupt,
@@ -26,10 +26,11 @@ from fairlead_cli.framework.options import (
     YesFlag,
     create_group_app,
     format_examples,
+    is_specified,
     run_with_client,
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
-from fairlead_cli.framework.prompts import is_interactive, require_consent
+from fairlead_cli.framework.prompts import ask, is_interactive, require_consent
 from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.keys.rotations import format_dependents
@@ -49,27 +50,30 @@ from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
 
 HISTORY_EXAMPLES = format_examples(
-    "fairlead rollout history lab",
-    "fairlead rollout history lab --revision 3 > cluster.yaml",
-    "fairlead rollout history lab --revision 3 -o json | jq -r .difference",
+    "fairlead rollout history",
+    "fairlead rollout history --revision 3 > cluster.yaml",
+    "fairlead rollout history --revision 3 -o json | jq -r .difference",
 )
 UNDO_EXAMPLES = format_examples(
-    "fairlead rollout undo lab --dry-run  # show the plan",
-    "fairlead rollout undo lab",
-    "fairlead rollout undo lab --to 3 --yes",
+    "fairlead rollout undo main --dry-run  # show the plan",
+    "fairlead rollout undo main",
+    "fairlead rollout undo main --to 3 --yes",
 )
 
 Operation = operations_pb2.Operation
 
 app = create_group_app("rollout", "Watch, pause, approve and undo operations.")
-Target = Annotated[str, typer.Argument(metavar="CLUSTER", help="Cluster name.", show_default=False)]
+Target = Annotated[str, typer.Argument(metavar="CLUSTER", help=f"Cluster name. {DEFAULT_HELP}", show_default=False)]
+PromptedTarget = Annotated[
+    str, typer.Argument(metavar="CLUSTER", help=f"Cluster name. {PROMPTED_DEFAULT_HELP}", show_default=False)
+]
 Agents = Annotated[bool, typer.Option("--agents", help="Select the agent upgrade instead of a cluster.")]
 FleetCa = Annotated[bool, typer.Option("--fleet-ca", help="Select the fleet CA rotation instead of a cluster.")]
 Restore = Annotated[bool, typer.Option("--restore", help="Select the cluster's restore or recovery.")]
 Name = Annotated[str, typer.Argument(metavar="CLUSTER", help="Cluster name.")]
 
 
-@app.command(epilog=format_examples("fairlead rollout status lab --wait", "fairlead rollout status --agents"))
+@app.command(epilog=format_examples("fairlead rollout status --wait", "fairlead rollout status --agents"))
 def status(
     context: typer.Context,
     name: Target = "",
@@ -82,7 +86,7 @@ def status(
 
     The output also lists volume operations, an agent upgrade and a fleet CA rotation. With --wait, the command follows
     the operation and the cluster's volume restores and moves, and exits with code 1 if one fails. It never starts,
-    resumes or approves anything. The default target is the only cluster.
+    resumes or approves anything.
     """
     if not (name or agents or fleet_ca):
         name = find_only_cluster(context)
@@ -123,7 +127,7 @@ def _show_cluster_status(run: OperationRun, name: str) -> None:
     print_result(run.output, document, lambda: text)
 
 
-@app.command(epilog=format_examples("fairlead rollout pause lab", "fairlead rollout pause --fleet-ca"))
+@app.command(epilog=format_examples("fairlead rollout pause", "fairlead rollout pause --fleet-ca"))
 def pause(
     context: typer.Context,
     name: Target = "",
@@ -136,6 +140,8 @@ def pause(
     Components that are already being updated finish their update. No other component containers are replaced until you
     run `fairlead rollout resume`.
     """
+    if _has_no_target(context):
+        name = find_only_cluster(context)
     _check_target(name, agents, fleet_ca, "To stop it after its current wave, run `fairlead rollout cancel --agents`.")
     if fleet_ca:
         rotate_ca(context, pause=True, output=output)
@@ -148,10 +154,10 @@ def pause(
     print_result(output, to_plain(response), lambda: text)
 
 
-@app.command(epilog=format_examples("fairlead rollout resume lab", "fairlead rollout resume lab --no-wait"))
+@app.command(epilog=format_examples("fairlead rollout resume main", "fairlead rollout resume main --no-wait"))
 def resume(
     context: typer.Context,
-    name: Target = "",
+    name: PromptedTarget = "",
     agents: Agents = False,
     fleet_ca: FleetCa = False,
     yes: YesFlag = False,
@@ -170,6 +176,7 @@ def resume(
 
     Ctrl-C stops watching the progress but does not cancel the operation.
     """
+    name = name or _find_prompted_target(context, "" if dry_run else "Resume")
     _check_target(name, agents, fleet_ca, "To upgrade the remaining agents, run `fairlead agents upgrade`.")
     if fleet_ca:
         _check_fleet_ca_options(wait)
@@ -188,10 +195,10 @@ def resume(
     _resume_cluster(run, name, approve, skip_workloads)
 
 
-@app.command(epilog=format_examples("fairlead rollout confirm lab", "fairlead rollout confirm --fleet-ca --yes"))
+@app.command(epilog=format_examples("fairlead rollout confirm main", "fairlead rollout confirm --fleet-ca --yes"))
 def confirm(
     context: typer.Context,
-    name: Target = "",
+    name: PromptedTarget = "",
     agents: Agents = False,
     fleet_ca: FleetCa = False,
     restore: Restore = False,
@@ -204,6 +211,7 @@ def confirm(
 
     Finalizes a minor upgrade, drops the old keys of a rotation, or deletes the etcd data from before a restore.
     """
+    name = name or _find_prompted_target(context)
     _check_target(name, agents, fleet_ca, "It needs no approval. Run `fairlead rollout status --agents`.")
     if fleet_ca:
         _check_fleet_ca_options(wait)
@@ -222,10 +230,10 @@ def confirm(
     _resume_cluster(run, name, approve=True)
 
 
-@app.command(epilog=format_examples("fairlead rollout cancel lab", "fairlead rollout cancel --agents"))
+@app.command(epilog=format_examples("fairlead rollout cancel main", "fairlead rollout cancel --agents"))
 def cancel(
     context: typer.Context,
-    name: Target = "",
+    name: PromptedTarget = "",
     agents: Agents = False,
     fleet_ca: FleetCa = False,
     wait: WaitFlag = True,
@@ -236,6 +244,7 @@ def cancel(
     A restore can be canceled until it replaces the etcd data. Other operations cannot stay half done. Undo them with
     `fairlead rollout undo`.
     """
+    name = name or _find_prompted_target(context, "Cancel")
     _check_target(name, agents, fleet_ca)
     if agents:
         cancel_upgrade(context, output)
@@ -284,7 +293,7 @@ def history(
 @app.command(epilog=UNDO_EXAMPLES)
 def undo(
     context: typer.Context,
-    name: Target = "",
+    name: PromptedTarget = "",
     agents: Agents = False,
     fleet_ca: FleetCa = False,
     restore: Restore = False,
@@ -318,6 +327,7 @@ def undo(
 
     Ctrl-C stops watching the progress but does not cancel the rollback.
     """
+    name = name or _find_prompted_target(context)
     _check_target(name, agents, fleet_ca, "Run `fairlead agents upgrade --image REF` with the previous image.")
     if target and (restore or fleet_ca):
         raise Invalid(
@@ -353,6 +363,25 @@ def _check_undo_is_unambiguous(run: OperationRun, name: str) -> None:
             " To undo an interrupted rotation, confirm the restore first.",
             reason=Reason.RESTORE_UNCONFIRMED,
         )
+
+
+def _has_no_target(context: typer.Context) -> bool:
+    """Return whether the command line selects nothing. An empty name is probably an unset shell variable."""
+    return not any(is_specified(context, parameter) for parameter in ("name", "agents", "fleet_ca"))
+
+
+def _find_prompted_target(context: typer.Context, verb: str = "") -> str:
+    """Return the only cluster if nothing is selected and a user will confirm its name, or else an empty string.
+
+    A command that does not always prompt passes the `verb` for a prompt here.
+    """
+    if not (_has_no_target(context) and will_prompt(context)):
+        return ""
+    name = find_only_cluster(context)
+    if verb and not ask(f"{verb} the current operation of cluster {name}?"):
+        raise Invalid("The change was not confirmed. Nothing was changed.")
+    context.params["name"] = name  # for the commands that messages suggest
+    return name
 
 
 def _check_target(name: str, agents: bool, fleet_ca: bool, instead_for_agents: str = "") -> None:

@@ -50,9 +50,7 @@ app = create_command_app()
 @app.command(epilog=EXAMPLES)
 def update(
     context: typer.Context,
-    name: Annotated[
-        str, typer.Argument(metavar="[CLUSTER]", help="Default: the only cluster.", show_default=False)
-    ] = "",
+    name: Annotated[str, typer.Argument(metavar="CLUSTER", help="Default: the only cluster.", show_default=False)] = "",
     *,
     check: Annotated[bool, typer.Option("--check", help="List the updates without changing anything.")] = False,
     only: Annotated[

@@ -26,10 +26,10 @@ app = create_command_app()
         "fairlead why                  # explain all current problems",
         "fairlead why www.example.com  # follow a request from the Ingress to the pods",
         "fairlead why shop/db          # explain a Helm release or a workload",
-        "fairlead why lab-2            # explain a node",
+        "fairlead why web-2            # explain a node",
         "fairlead why kubelet          # explain a component on all nodes",
-        "fairlead why lab-2 kubelet    # explain a component on one node",
-        "fairlead why lab -o json      # explain a cluster, as JSON",
+        "fairlead why web-2 kubelet    # explain a component on one node",
+        "fairlead why main -o json     # explain a cluster, as JSON",
     )
 )
 def why(

@@ -59,7 +59,7 @@ app = typer.Typer(
     epilog=format_examples(
         "fairlead docker ps -a --node web-1",
         "fairlead docker logs -f --tail 100 --node web-1 shop",
-        "fairlead docker images --cluster lab",
+        "fairlead docker images --cluster main",
         "fairlead docker stop --all shop",
     )
 )

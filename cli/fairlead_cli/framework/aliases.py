@@ -34,22 +34,51 @@ _VERBLESS_COMMANDS = {"event": "events", "events": "events", "kubeconfig": "kube
 _COMMAND_ALIASES = {"diff": ["plan"], "validate": ["cluster", "validate"]} | {
     word: ["status"] for word in ("cluster-info", "info", "list", "ls")
 }
-_COMMAND_ALIASES |= {noun: [f"{noun}s"] for noun in ("agent", "event", "file", "image", "metric", "secret")}
-_COMMAND_ALIASES |= {f"{noun}s": [noun] for noun in ("backup", "bundle", "fleet", "lab", "rollout")}
-_COMMAND_ALIASES |= {"proxies": ["proxy"]}
-_VERBS = {"export", *(word for row in _VERB_SYNONYMS for word in row)}
+_NUMBER_ALIASES = {noun: f"{noun}s" for noun in ("agent", "event", "file", "image", "metric", "secret")}
+_NUMBER_ALIASES |= {f"{noun}s": noun for noun in ("backup", "bundle", "fleet", "lab", "rollout")}
+_NUMBER_ALIASES |= {"proxies": "proxy"}
+_COMMAND_ALIASES |= {typed: [noun] for typed, noun in _NUMBER_ALIASES.items()}
+_COMMAND_ALIASES |= {"health": ["status"], "dashboard": ["web"], "ui": ["web"]}
+_PHRASE_ALIASES = {
+    ("add", "server"): ["node", "add"],
+    ("cluster", "health"): ["status"],
+    ("cluster", "kubeconfig"): ["kubeconfig"],
+    ("cluster", "status"): ["status"],
+    ("fleet", "status"): ["fleet", "show"],
+}
+_VERBS = {"add", "export", *(word for row in _VERB_SYNONYMS for word in row)}
 
-_KUBECTL_HINT = "Use kubectl for this. Run `fairlead kubeconfig CLUSTER --merge` to add the cluster to your kubeconfig."
+_KUBECTL_HINT = "Use kubectl for this. Run `fairlead kubeconfig --merge` to add the cluster to your kubeconfig."
 _NEW_CLUSTER_HINT = (
-    "Run `fairlead lab up` to create a cluster on this machine, or `fairlead apply -f cluster.yaml` to create "
-    "one on your servers."
+    "Run `fairlead install HOST...` to create a cluster on new servers, or `fairlead lab up` to create one on this "
+    "machine. For another cluster in an existing fleet, run `fairlead apply -f cluster.yaml`."
 )
-_JOIN_HINT = "Run `fairlead node add [USER@]HOST`. For a server without SSH, run `fairlead token create`."
-_EDIT_SPEC_HINT = (
-    "Edit the cluster spec, review the change with `fairlead plan -f cluster.yaml`, then run `fairlead apply -f "
-    "cluster.yaml`."
+_JOIN_HINT = "Run `fairlead node add [USER@]HOST`. For a server without SSH, run `fairlead node token create`."
+_EDIT_SPEC_HINT = "Edit cluster.yaml, review the change with `fairlead plan`, then run `fairlead apply`."
+_UPGRADE_HINT = (
+    "Run `fairlead update` for the newest patches, or `fairlead update --kubernetes VERSION` for a minor upgrade. Both "
+    "build the images. To upgrade Fairlead itself, run `fairlead install HOST --upgrade` with the new CLI."
 )
-_RESTORE_HINT = "Run `fairlead snapshot ls CLUSTER` to list etcd snapshots, then `fairlead snapshot restore NAME`."
+_CHART_HINT = (
+    "Add the Helm chart to `spec.charts` in cluster.yaml, then run `fairlead apply`. `fairlead status` shows the "
+    "releases. See docs/guides/charts.md."
+)
+_APPLICATION_HINT = (
+    "Add manifests to `spec.manifests` or a Helm chart to `spec.charts` in cluster.yaml, then run `fairlead apply`. "
+    "See docs/guides/applications.md."
+)
+_ADDON_HINT = (
+    "Set the add-on to `true` or `false` under `spec.addons` in cluster.yaml, then run `fairlead apply`. "
+    "`fairlead cluster validate --effective` shows the add-ons and their settings."
+)
+_LOGS_HINT = (
+    "Use `kubectl logs` for a pod. For a component such as the kubelet, run "
+    "`fairlead docker logs --node NODE fairlead-kubelet`. `fairlead why` diagnoses failures."
+)
+_RESTORE_HINT = (
+    "Run `fairlead snapshot restore NAME` for Kubernetes objects, or `fairlead volume restore CLAIM` for a volume's "
+    "files. `fairlead snapshot ls` lists the etcd snapshots."
+)
 _RECOVER_HINT = (
     "Run `fairlead cluster recover CLUSTER` after the loss of etcd quorum, or `fairlead snapshot restore NAME` to "
     "restore a snapshot."
@@ -69,29 +98,31 @@ _HINTS = {
         "init",
     ): "Run `fairlead lab up` to try Fairlead on this machine, or `fairlead-controller init` to create a fleet.",
     ("join",): _JOIN_HINT,
-    ("upgrade",): _EDIT_SPEC_HINT,
+    ("add",): _JOIN_HINT,
+    ("logs",): _LOGS_HINT,
+    ("upgrade",): _UPGRADE_HINT,
     ("edit",): _EDIT_SPEC_HINT,
     ("rollback",): "Run `fairlead rollout undo CLUSTER` to return to an earlier revision.",
-    ("restore",): _RESTORE_HINT,
     ("recover",): _RECOVER_HINT,
     ("cluster-reset",): _RECOVER_HINT,
     ("server", "--cluster-reset"): _RECOVER_HINT,
     ("etcd",): "Run `fairlead snapshot` for etcd snapshots, or `fairlead cluster recover` after the loss of quorum.",
     ("backup", "etcd"): "Run `fairlead snapshot create` to back up a cluster's etcd.",
-    ("backup", "restore"): "Run `fairlead snapshot restore NAME` for a cluster, or `fairlead-controller restore`.",
     ("check",): "Run `fairlead node check` for preflight checks, or `fairlead cluster validate` to check a spec.",
     ("use",): "Run `fairlead context use` to switch to another controller.",
-    ("cluster", "kubeconfig"): "Run `fairlead kubeconfig CLUSTER` to get a kubeconfig.",
     ("rotate-ca",): _ROTATE_CA_HINT,
     ("secrets-encrypt",): _ROTATE_KEY_HINT,
     ("encrypt",): _ROTATE_KEY_HINT,
-    ("dashboard",): "Run `fairlead web` to open the dashboard.",
 } | {(word,): _KUBECTL_HINT for word in ("expose", "port-forward", "scale")}
+_HINTS |= {(word,): _CHART_HINT for word in ("chart", "charts", "helm", "release", "releases")}
+_HINTS |= {(word,): _APPLICATION_HINT for word in ("app", "apps", "deploy")}
+_HINTS |= {(word,): _ADDON_HINT for word in ("add-on", "add-ons", "addon", "addons", "disable", "enable")}
 _HINTS |= {(word,): f"Run `fairlead node {word} NODE`." for word in ("cordon", "drain", "uncordon")}
 _HINTS |= {
     (noun, verb): instead
     for noun, verbs, instead in (
-        ("cluster", "edit scale set update upgrade", _EDIT_SPEC_HINT),
+        ("cluster", "edit scale set", _EDIT_SPEC_HINT),
+        ("cluster", "update upgrade", _UPGRADE_HINT),
         ("cluster", "reset", _RECOVER_HINT),
         ("cluster", "restore", _RESTORE_HINT),
         ("snapshot", "abort cancel rollback", "Run `fairlead snapshot undo CLUSTER` to abort or undo a restore."),
@@ -114,10 +145,13 @@ def normalize_arguments(args: Sequence[str], commands: Collection[str]) -> list[
     """Rewrite aliases and verb-first arguments to Fairlead's noun-first order.
 
     For example, `get nodes` becomes `node get`, `delete cluster lab` becomes `cluster delete lab`, and `nodes` becomes
-    `node ls`. `commands` has the top-level command names, which are never rewritten.
+    `node ls`. `commands` has the top-level command names, which are rewritten only as part of a phrase
+    such as `cluster status`.
     """
     first = args[0]
     rest = list(args[1:])
+    if rest and (first, rest[0]) in _PHRASE_ALIASES:
+        return [*_PHRASE_ALIASES[first, rest[0]], *rest[1:]]
     if first in commands:
         return [first, *rest]
     if first in _COMMAND_ALIASES:
@@ -135,11 +169,13 @@ def normalize_arguments(args: Sequence[str], commands: Collection[str]) -> list[
 def resolve_verb(args: Sequence[str], commands: Collection[str]) -> str:
     """Return the verb in `commands` that is a synonym of the first argument, or else that argument.
 
-    `get` alone means list, and `get NAME` means show.
+    `get` alone means list, and `get NAME` means show. The name of a nested command can be singular or plural.
     """
     first = args[0]
     if first in commands:
         return first
+    if (noun := _NOUN_ALIASES.get(first) or _NUMBER_ALIASES.get(first, "")) in commands:
+        return noun
     if first == "get" and not any(word[:1] not in ("", "-") for word in args[1:2]):
         first = "ls"
     synonyms = next((synonyms for synonyms in _VERB_SYNONYMS if first in synonyms), ())

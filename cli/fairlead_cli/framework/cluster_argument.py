@@ -1,57 +1,49 @@
-"""Makes every CLUSTER argument available as --cluster, and optional for commands that change nothing."""
+"""Makes every CLUSTER argument available as --cluster, and lets it default to the only cluster.
+
+A command with --yes is destructive. It gets the default only if it then prompts with the cluster's name, that is, on a
+terminal and without --yes. An unset variable in a script therefore never selects a cluster to change.
+"""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
+from fairlead_cli.framework.command_hooks import add_late_default, add_parse_hook
 from fairlead_cli.framework.options import build_option, get_global_options, run_with_client
+from fairlead_cli.framework.prompts import is_interactive
 from fairlead_wire.errors import Invalid, Missing
 
-READ_ONLY_COMMANDS = frozenset(
-    (
-        "certs dependents",
-        "certs ls",
-        "cluster export",
-        "cluster show",
-        "kubeconfig",
-        "rollout history",
-        "snapshot ls",
-        "tunnel",
-    )
-)
-"""The commands that default to the only cluster. A command that changes a cluster must never guess its target."""
+DEFAULT_HELP = "Default: the only cluster."
+PROMPTED_DEFAULT_HELP = "Default: the only cluster, but only on a terminal and without --yes."
+_COMMANDS_WITHOUT_DEFAULT = frozenset(("credential",))
+"""kubectl runs this command from a kubeconfig, which must keep working when a second cluster is created."""
 
 
-def add_cluster_option(command: Any, path: str) -> None:
-    """Add --cluster to a command that has a CLUSTER argument. `path` is the command's name, as in "node ls"."""
-    arguments = (item for item in command.params if item.param_type_name == "argument")
-    argument = next((item for item in arguments if "CLUSTER" in (item.metavar or "")), None)
-    if argument is None:
+def add_cluster_option(command: Any) -> None:
+    """Add --cluster to a command that has a CLUSTER argument."""
+    argument = next(filter(_is_cluster_argument, command.params), None)
+    if argument is not None:
+        command.params.insert(command.params.index(argument) + 1, build_option(_declare_option))
+        add_parse_hook(command, partial(_copy_option, argument))
+
+
+def add_cluster_default(command: Any) -> None:
+    """Let a command that requires a CLUSTER argument or --cluster default to the only cluster."""
+    required = (item for item in command.params if item.required)
+    parameter = next((item for item in required if _is_cluster_argument(item) or "--cluster" in item.opts), None)
+    if parameter is None or command.name in _COMMANDS_WITHOUT_DEFAULT:
         return
-    command.params.insert(command.params.index(argument) + 1, build_option(_declare_option))
-    make_plain_parser = command.make_parser
+    is_destructive = any("--yes" in item.opts for item in command.params)
+    parameter.help += f" {PROMPTED_DEFAULT_HELP if is_destructive else DEFAULT_HELP}"
+    add_late_default(command, parameter, _find_cluster_to_change if is_destructive else find_only_cluster)
 
-    def make_parser(ctx: Any) -> Any:
-        parser = make_plain_parser(ctx)
-        parse = parser.parse_args
 
-        def parse_args(args: list[str]) -> Any:
-            values, rest, order = parse(args)
-            if (cluster := values.get("cluster_option")) is not None:
-                positional = values.get(argument.name)
-                if argument.nargs == 1 and positional not in (None, cluster) and not ctx.resilient_parsing:
-                    ctx.fail(f"The argument {positional!r} and --cluster {cluster!r} name different clusters.")
-                values[argument.name] = cluster if argument.nargs == 1 else (cluster, *(positional or ()))
-            return values, rest, order
-
-        parser.parse_args = parse_args
-        return parser
-
-    command.make_parser = make_parser
-    if path in READ_ONLY_COMMANDS:
-        _default_to_only_cluster(command, argument)
+def will_prompt(context: typer.Context) -> bool:
+    """Return whether a user will see and answer the running command's confirmation prompt."""
+    return is_interactive() and not context.params.get("yes")
 
 
 def find_only_cluster(context: typer.Context) -> str:
@@ -70,17 +62,25 @@ def find_only_cluster(context: typer.Context) -> str:
     return names[0]
 
 
-def _default_to_only_cluster(command: Any, argument: Any) -> None:
-    argument.required = False
-    argument.help += " Default: the only cluster."
-    run_command = command.invoke
+def _find_cluster_to_change(context: typer.Context) -> str:
+    if not will_prompt(context):
+        context.fail("Missing argument 'CLUSTER'. The name is required in a script and with --yes.")
+    return find_only_cluster(context)
 
-    def invoke(ctx: Any) -> Any:
-        if ctx.params[argument.name] is None:  # an empty name is probably an unset shell variable
-            ctx.params[argument.name] = find_only_cluster(ctx)
-        return run_command(ctx)
 
-    command.invoke = invoke
+def _is_cluster_argument(parameter: Any) -> bool:
+    return parameter.param_type_name == "argument" and "CLUSTER" in (parameter.metavar or "")
+
+
+def _copy_option(argument: Any, ctx: Any, values: dict[str, Any]) -> None:
+    """Store the value of --cluster as that of the CLUSTER argument."""
+    cluster = values.get("cluster_option")
+    if cluster is None:
+        return
+    positional = values.get(argument.name)
+    if argument.nargs == 1 and positional not in (None, cluster) and not ctx.resilient_parsing:
+        ctx.fail(f"The argument {positional!r} and --cluster {cluster!r} name different clusters.")
+    values[argument.name] = cluster if argument.nargs == 1 else (cluster, *(positional or ()))
 
 
 def _declare_option(

@@ -16,12 +16,12 @@ class SummaryGroup(TyperGroup):
     """A group whose help lists subcommands under headings, and wraps long summaries instead of truncating them."""
 
     def get_heading(self, name: str) -> str:
-        """Return the heading under which the help lists a subcommand."""
+        """Return the heading under which the help lists a subcommand, or an empty string to omit it."""
         return "Commands"
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """Write the list of subcommands."""
-        commands = {name: command for name, command in self.commands.items() if not command.hidden}
+        commands = {name: item for name, item in self.commands.items() if not item.hidden and self.get_heading(name)}
         width = max(map(len, commands), default=0)
         sections: dict[str, list[tuple[str, str]]] = {}
         for name, command in commands.items():
@@ -59,6 +59,6 @@ def resolve_with_hint(resolve: Any, ctx: Any, args: list[str]) -> Any:
         return resolve(ctx, args)
     except typer.TyperException:
         parents = ctx.command_path.split()[1:]
-        if hint := find_hint([*parents, *args]):
+        if hint := find_hint([*parents[-1:], *args]):  # a nested group has the hints of its short form
             raise Refused(f"`fairlead {' '.join([*parents, args[0]])}` does not exist.", hint) from None
         raise

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cache
 from importlib import import_module
 from typing import Any
@@ -13,11 +12,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from fairlead_cli.framework.aliases import RENAMED_OPTIONS
-from fairlead_cli.framework.cluster_argument import add_cluster_option
 from fairlead_cli.framework.command_group import SummaryGroup
-from fairlead_cli.framework.context_option import add_context_option
-from fairlead_cli.framework.yes_option import accept_yes_spellings
 
 COMPLETION_ENV = "_FAIRLEAD_COMPLETE"
 """The environment variable in which the script from `fairlead completion` passes the shell's request."""
@@ -25,24 +20,30 @@ COMPLETION_ENV = "_FAIRLEAD_COMPLETE"
 
 @dataclass(frozen=True)
 class LazyCommand:
-    """The import path ("module:typer_app") of a command, and its summary in the command list."""
+    """The import path ("module:typer_app") of a command, and its summary in the command list.
+
+    `nested` has additional subcommands of a group, which are not imported together with the group.
+    """
 
     target: str
     help: str
     hidden: bool = False
+    nested: Mapping[str, LazyCommand] = field(default_factory=dict, hash=False)
 
 
 @cache
 def load_command(name: str, lazy: LazyCommand) -> Any:
     """Import a lazy command and return it as a Click command."""
+    from fairlead_cli.framework.conventions import apply_conventions  # `fairlead --help` does not need it
+
     module, _, attribute = lazy.target.partition(":")
     app: typer.Typer = getattr(import_module(module), attribute)
     app.rich_markup_mode = None  # plain help everywhere, which also avoids importing rich
     command = typer.main.get_command(app)
     command.name = name
-    add_context_option(command)
-    _apply_conventions(command, name)
-    _attach_context_to_errors(command)
+    apply_conventions(command)
+    if lazy.nested:
+        _add_lazy_commands(command, lazy.nested)
     if COMPLETION_ENV in os.environ:
         from fairlead_cli.shell_completion import install_name_completers
 
@@ -50,39 +51,17 @@ def load_command(name: str, lazy: LazyCommand) -> Any:
     return command
 
 
-def _apply_conventions(command: Any, path: str) -> None:
-    """Add the spellings that all commands share to a command and its subcommands."""
-    for name, subcommand in getattr(command, "commands", {}).items():
-        _apply_conventions(subcommand, f"{path} {name}")
-    add_cluster_option(command, path)
-    accept_yes_spellings(command)
-    for option in list(command.params):
-        if option.opts[1:] and option.opts[-1] in RENAMED_OPTIONS:
-            alias = copy(option)  # with the same `name`, so the parser stores both spellings in one value
-            alias.opts = [option.opts.pop()]
-            alias.hidden = True
-            alias.expose_value = False
-            command.params.append(alias)
+def _add_lazy_commands(group: Any, table: Mapping[str, LazyCommand]) -> None:
+    """List the commands of `table` in a Click group, and import each one when it is invoked."""
+    # Placeholders with only a summary, which is enough for listing and suggestions.
+    group.commands |= {name: TyperCommand(name, help=lazy.help, hidden=lazy.hidden) for name, lazy in table.items()}
+    resolve_placeholder = group.resolve_command
 
+    def resolve_command(ctx: Any, args: list[str]) -> Any:
+        name, command, rest = resolve_placeholder(ctx, args)
+        return name, load_command(name, table[name]) if name in table else command, rest
 
-def _attach_context_to_errors(command: Any) -> None:
-    """Make the usage errors of a command and its subcommands carry their Click context.
-
-    Typer omits the context when an option has no value, so the error could not point to the right help.
-    """
-    for subcommand in getattr(command, "commands", {}).values():
-        _attach_context_to_errors(subcommand)
-    parse = command.parse_args
-
-    def parse_args(ctx: Any, args: list[str]) -> Any:
-        try:
-            return parse(ctx, args)
-        except typer.TyperException as error:
-            if getattr(error, "ctx", ctx) is None:
-                error.ctx = ctx  # type: ignore[attr-defined]
-            raise
-
-    command.parse_args = parse_args
+    group.resolve_command = resolve_command
 
 
 def create_lazy_group(table: Mapping[str, LazyCommand]) -> type[TyperGroup]:
@@ -91,13 +70,11 @@ def create_lazy_group(table: Mapping[str, LazyCommand]) -> type[TyperGroup]:
     class LazyGroup(SummaryGroup):
         def __init__(self, **attributes: Any) -> None:
             super().__init__(**attributes)
-            # Placeholders with only a summary, which is enough for listing and suggestions.
-            self.commands = {
-                name: TyperCommand(name, help=lazy.help, hidden=lazy.hidden) for name, lazy in table.items()
-            }
-
-        def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-            name, command, rest = super().resolve_command(ctx, args)
-            return name, load_command(name, table[name]) if name and name in table else command, rest
+            _add_lazy_commands(self, table)
 
     return LazyGroup
+
+
+def collect_short_forms(table: Mapping[str, LazyCommand]) -> dict[str, LazyCommand]:
+    """Return the nested commands of `table` as hidden commands, so that they also work without their group's name."""
+    return {name: replace(lazy, hidden=True) for group in table.values() for name, lazy in group.nested.items()}

@@ -33,9 +33,9 @@ class BasicFormat(StrEnum):
 
 
 BasicOutputOption = Annotated[BasicFormat, typer.Option("--output", "-o", help="Output format.")]
-SpecFileOption = Annotated[
-    str, typer.Option("--file", "-f", metavar="FILE", help="Path to the cluster spec, or - for stdin.")
-]
+SPEC_FILE_HELP = "Path to the cluster spec, or - for stdin. Default: ./cluster.yaml."
+SpecFileOption = Annotated[str, typer.Option("--file", "-f", metavar="FILE", help=SPEC_FILE_HELP)]
+"""Declare it without a default. `add_spec_argument` adds the default and the FILE argument."""
 
 
 class ChartHooks(StrEnum):
@@ -90,6 +90,12 @@ def get_global_options(context: typer.Context) -> GlobalOptions:
     """Return the options of the root command, or their defaults."""
     global_options = context.find_root().find_object(GlobalOptions)
     return global_options or GlobalOptions()
+
+
+def is_specified(context: typer.Context, parameter: str) -> bool:
+    """Return whether the command line has a value for a parameter, even an empty one or the default."""
+    source = context.get_parameter_source(parameter)
+    return source is not None and source.name == "COMMANDLINE"
 
 
 def run_with_client(context: typer.Context, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
@@ -149,7 +155,7 @@ def create_command_app() -> typer.Typer:
 
 @cache
 def build_option(declare: Callable[..., None]) -> Any:
-    """Return the Click option for a function's only parameter. Typer builds options only from signatures."""
+    """Return the Click option or argument for a function's only parameter. Typer builds them only from signatures."""
     app = create_command_app()
     app.command()(declare)
     return typer.main.get_command(app).params[0]

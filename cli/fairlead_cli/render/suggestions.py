@@ -26,6 +26,7 @@ DESTRUCTIVE_COMMANDS = frozenset(
         "rmi",
         "rotate-key",
         "stop",
+        "uninstall",
         "unset",
         "unset-s3",
         "unsilence",

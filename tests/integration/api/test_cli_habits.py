@@ -79,7 +79,7 @@ def test_only_cluster_is_the_default(beside: ThreadedServer, fairlead: Run, spec
     assert read_json(fairlead, "apply -f cluster.yaml")["operation"]["state"] == "succeeded"
     for command in ("kubeconfig", "certs ls", "rollout history", "rollout status", "why --cluster lab", "events lab"):
         assert read_json(fairlead, command)
-    assert (fairlead("kubeconfig", "").code, fairlead("rollout", "pause").code) == (1, 1)
+    assert (fairlead("kubeconfig", "").code, fairlead("rollout", "pause", "").code) == (1, 1)
     beside.agent("prod-1")
     spec.write_text(SPEC.replace("lab", "prod"))
     assert fairlead(*APPLY).code == 0

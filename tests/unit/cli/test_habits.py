@@ -24,8 +24,6 @@ EXEMPTIONS = {
         *("top", "tunnel"),
     },
     "default cluster": {
-        # These change a cluster without a prompt.
-        "snapshot create",
         # kubectl runs this command, which must keep working when a second cluster is created.
         "credential",
     },
@@ -41,16 +39,22 @@ def list_missing_habits(command: Any) -> Iterator[str]:
         yield "-o json"
     if "--yes" in options:
         yield from {"-y", "--dry-run"} - options.keys()
-    elif any(item.required for item in clusters):
+    if any(item.required for item in clusters):
         yield "default cluster"
     if clusters and "--cluster" not in options:
         yield "--cluster"
     yield from (f"hidden {name}" for name in {*RENAMED_OPTIONS, "--days"} & options.keys() if not options[name].hidden)
 
 
+def remove_group(words: str) -> str:
+    """Return the short form of a nested command."""
+    group, _, rest = words.partition(" ")
+    return rest if rest.partition(" ")[0] in COMMANDS[group].nested else words
+
+
 def test_all_commands_share_the_habits() -> None:
     missing = {
-        (words, habit)
+        (remove_group(words), habit)
         for words, command in TREE.items()
         # `fairlead docker` has Docker's habits.
         if not (hasattr(command, "commands") or command.hidden or words.startswith("docker "))
@@ -75,6 +79,9 @@ def parse(command: str, arguments: str) -> dict[str, Any]:
         ("cluster delete", "lab --yes=", {"yes": ""}),
         ("cluster delete", "-- --yes", {"yes": "", "name": "--yes"}),
         ("apply", "-f --yes", {"yes": False, "file": "--yes"}),
+        ("apply", "--yes a.yaml", {"yes": True, "file": "a.yaml"}),
+        ("apply", "-", {"file": "-"}),
+        ("apply", "a.yaml -f a.yaml", {"file": "a.yaml"}),
         ("rollout undo", "--yes lab", {"yes": True, "name": "lab"}),
         ("rollout undo", "lab --yes lab", {"yes": True, "name": "lab"}),
         ("rollout undo", "--yes=lab --cluster lab", {"yes": True, "name": "lab"}),
@@ -94,8 +101,8 @@ def test_spellings(command: str, arguments: str, expected: dict[str, Any]) -> No
 @pytest.mark.parametrize(
     ("command", "arguments"),
     [
-        ("cluster delete", "--yes prod"),
-        ("cluster delete", "-y"),
+        ("apply", "a.yaml -f b.yaml"),
+        ("apply", "-f a.yaml --yes main"),
         ("cluster delete", "lab -y prod"),
         ("cluster delete", "lab --cluster prod -y"),
         ("rollout undo", "lab --yes prod"),

@@ -38,7 +38,7 @@ UserOption = Annotated[
 app = create_command_app()
 
 
-@app.command(epilog=format_examples("fairlead credential lab", "fairlead credential lab --read-only --context prod"))
+@app.command(epilog=format_examples("fairlead credential main", "fairlead credential main --read-only --context prod"))
 def credential(
     context: typer.Context,
     name: ClusterName,

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
@@ -17,14 +18,17 @@ from fairlead_cli.commands.access.credential import GroupOption, ReadOnlyOption,
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.credential_plugin import create_exec_kubeconfig
 from fairlead_cli.emergency_kubeconfig import get_ca_bundle, read_file
+from fairlead_cli.framework.operation import format_command
 from fairlead_cli.framework.options import (
     ClusterName,
     create_command_app,
     format_examples,
     get_global_options,
+    is_specified,
     run_with_client,
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_document, print_result
+from fairlead_cli.framework.prompts import is_interactive, run_prompt
 from fairlead_cli.kubeconfig_file import (
     Kubeconfig,
     dump_kubeconfig,
@@ -45,20 +49,21 @@ from fairlead_wire.reasons import Reason
 from fairlead_wire.util.text_files import read_text
 
 READ_ONLY_NOTE = "Note: Read-only access includes pod logs, ConfigMaps and the environment variables in pod specs."
+_LIST_VERBS = ("ls", "list")
 
 app = create_command_app()
 
 
 @app.command(
     epilog=format_examples(
-        "fairlead kubeconfig lab --merge                # merge into ~/.kube/config and switch to it",
-        "fairlead kubeconfig lab --exec --out lab.kubeconfig",
-        "KUBECONFIG=lab.kubeconfig kubectl get nodes",
-        "fairlead kubeconfig lab --read-only --merge",
-        "fairlead kubeconfig lab --static --out emergency.kubeconfig",
-        "fairlead kubeconfig lab --group deployers --user ci --ttl 30d --out ci.kubeconfig",
-        "fairlead kubeconfig lab --tenant shop --user alice --ttl 8h --out alice.kubeconfig",
-        "kubectl config use-context fairlead-lab@lab-2  # switch to another control plane node",
+        "fairlead kubeconfig --merge                      # merge into ~/.kube/config and switch to it",
+        "fairlead kubeconfig --exec --out main.kubeconfig",
+        "KUBECONFIG=main.kubeconfig kubectl get nodes",
+        "fairlead kubeconfig main --read-only --merge",
+        "fairlead kubeconfig --static --out emergency.kubeconfig",
+        "fairlead kubeconfig --group deployers --user ci --ttl 30d --out ci.kubeconfig",
+        "fairlead kubeconfig --tenant shop --user alice --ttl 8h --out alice.kubeconfig",
+        "kubectl config use-context fairlead-main@web-2   # switch to another control plane node",
     )
 )
 def kubeconfig(
@@ -101,6 +106,8 @@ def kubeconfig(
     It works only on this machine. A static kubeconfig can be copied and works without the controller, but it cannot be
     revoked. Only admins can get a static kubeconfig. A tenant's member gets an exec kubeconfig for that tenant.
 
+    Without options, the command offers --merge on a terminal. In a script or a pipe, it prints a static kubeconfig.
+
     The private key is generated on this machine. Only a certificate signing request (CSR) is sent to the controller.
 
     For automatic failover between control plane nodes, set `endpoint` or a virtual IP (`controlPlane.address`) in the
@@ -117,6 +124,12 @@ def kubeconfig(
             "Cannot use --exec and --ttl together, because the exec plugin renews its certificates automatically.",
             "Remove --ttl, or use --static.",
         )
+    has_chosen = merge or use_plugin is not None or ttl or user or is_specified(context, "out")
+    prints_to_user = output is OutputFormat.TABLE and is_interactive() and sys.stdout.isatty()
+    if prints_to_user and not has_chosen and name not in _LIST_VERBS:
+        _offer_merge(context, name)
+        merge = True
+        use_plugin = True  # never fall back to a static kubeconfig
     if own := find_own_tenant(contexts.find(get_global_options(context).context)):
         tenant = tenant or own.name
         use_plugin = not ttl if use_plugin is None else use_plugin
@@ -160,6 +173,18 @@ def kubeconfig(
         print_err(describe_failover(name, config))
 
 
+def _offer_merge(context: typer.Context, cluster: str) -> None:
+    """Prompt to merge an exec kubeconfig instead of printing a static one. Raises `Invalid` if the user declines."""
+    question = f"Add cluster {cluster} to {get_default_path()} with revocable credentials, and switch to it?"
+    if not run_prompt(lambda: typer.confirm(question, default=True, err=True), False):
+        command = format_command(context)
+        raise Invalid(
+            "No kubeconfig was issued.",
+            f"Run `{command} --exec --out FILE` for a separate file. `{command} --static` prints a kubeconfig that "
+            "works on other machines, but cannot be revoked.",
+        )
+
+
 async def _choose_routes(client: Client, cluster: str, config: Kubeconfig) -> None:
     """Replace the addresses that do not work from this machine, and warn if none works."""
     emergency = None
@@ -191,7 +216,7 @@ async def _create_static_kubeconfig(client: Client, access: AccessRequest, secon
                 "Only admins can get a static kubeconfig. For short-lived access, use --exec with --read-only "
                 "(operators) or --tenant (tenant admins)."
             )
-        elif error.reason == Reason.CLUSTER_NOT_FOUND and access.cluster in ("ls", "list"):
+        elif error.reason == Reason.CLUSTER_NOT_FOUND and access.cluster in _LIST_VERBS:
             error.next_step = "Run `fairlead kubeconfigs` to list static kubeconfigs."
         raise
     print_err(

@@ -19,12 +19,12 @@ app = create_command_app()
 
 @app.command(
     epilog=format_examples(
-        "fairlead kubeconfigs", "fairlead kubeconfigs lab --user ben", "fairlead kubeconfigs lab -o json"
+        "fairlead kubeconfigs", "fairlead kubeconfigs main --user ben", "fairlead kubeconfigs main -o json"
     )
 )
 def kubeconfigs(
     context: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="[CLUSTER]", help="Name of a cluster. Default: all clusters.")] = "",
+    name: Annotated[str, typer.Argument(metavar="CLUSTER", help="Name of a cluster. Default: all clusters.")] = "",
     user: Annotated[
         str, typer.Option("--user", metavar="NAME", help="List only those issued for or requested by this user.")
     ] = "",

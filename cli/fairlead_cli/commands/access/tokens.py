@@ -74,13 +74,13 @@ app = create_group_app("token", "Manage join tokens.")
 
 @app.command(
     epilog=format_examples(
-        "fairlead token create --cluster lab",
-        "fairlead token create --cluster lab --label disk=ssd --label zone=a",
-        "fairlead token create --cluster lab --count 12  # one join command for 12 servers",
-        "fairlead token create --cluster lab --count 40 --label 'rack=1 if name=r1-*' --label 'size=big if cpus>=16'",
-        "fairlead token create --cluster lab --count 40 --ttl 7d --approve  # each server requires approval",
-        "fairlead token create --cluster lab --pool batch --count 20 --ttl 365d  # for an autoscaler",
-        "fairlead token create --cluster lab --ttl 10m -o json | jq -r .command",
+        "fairlead token create --cluster main",
+        "fairlead token create --cluster main --label disk=ssd --label zone=a",
+        "fairlead token create --cluster main --count 12  # one join command for 12 servers",
+        "fairlead token create --cluster main --count 40 --label 'rack=1 if name=r1-*' --label 'size=big if cpus>=16'",
+        "fairlead token create --cluster main --count 40 --ttl 7d --approve  # each server requires approval",
+        "fairlead token create --cluster main --pool batch --count 20 --ttl 365d  # for an autoscaler",
+        "fairlead token create --cluster main --ttl 10m -o json | jq -r .command",
     )
 )
 def create(

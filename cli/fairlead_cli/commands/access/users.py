@@ -64,7 +64,7 @@ Name = Annotated[str, typer.Argument(metavar="NAME", help="User name, as shown i
 _ROLE_HELP = "Role to grant: viewer, planner, operator or admin. In a tenant: read-only, developer or admin."
 _DEFAULT_FLEET_PORT = 7071
 
-app = create_group_app("user", "Manage users and their roles (RBAC).")
+app = create_group_app("user", "Manage users, roles (RBAC), single sign-on and contexts.")
 
 
 @app.command(

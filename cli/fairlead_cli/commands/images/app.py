@@ -18,7 +18,7 @@ from fairlead_cli.images.render import show_progress
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.rich_console import EscapingConsole
 
-app = create_group_app("images", "Build images and manage the fleet's registry.")
+app = create_group_app("images", "Manage images, registries and air-gapped bundles.")
 app.command("ls", epilog=format_examples("fairlead images ls", "fairlead images ls --all -o json"))(registry.ls)
 app.command(
     "push",

@@ -22,8 +22,8 @@ from fairlead_wire.display.formatting import format_duration, format_size
 
 INTERRUPTED = 130
 EXAMPLES = format_examples(
-    "fairlead images prefetch -f cluster.yaml && fairlead apply -f cluster.yaml",
-    "fairlead images prefetch -f cluster.yaml -o json | jq -r '.[] | select(.state == \"failed\") | .message'",
+    "fairlead images prefetch && fairlead apply",
+    "fairlead images prefetch -o json | jq -r '.[] | select(.state == \"failed\") | .message'",
 )
 
 

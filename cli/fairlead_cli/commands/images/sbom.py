@@ -31,7 +31,7 @@ from fairlead_wire.images.references import normalize_reference
 
 EXAMPLES = format_examples(
     "fairlead images sbom --out-dir sboms",
-    "fairlead images sbom kubelet --cluster prod | grype",
+    "fairlead images sbom kubelet --cluster main | grype",
 )
 
 

@@ -23,15 +23,15 @@ from fairlead_wire.errors import Invalid
 
 PAGE_SIZE = 1000
 LS_EXAMPLES = format_examples(
-    "fairlead certs ls prod",
-    "fairlead certs ls prod -o json | jq '.credentials[] | select(.renewed_by == \"none\")'",
-    "fairlead certs ls prod -o json | jq '.certificates[] | select(.state != \"valid\")'",
+    "fairlead certs ls",
+    "fairlead certs ls -o json | jq '.credentials[] | select(.renewed_by == \"none\")'",
+    "fairlead certs ls -o json | jq '.certificates[] | select(.state != \"valid\")'",
 )
 ROTATE_EXAMPLES = format_examples(
-    "fairlead certs rotate prod                         # reissue the nodes' certificates",
-    "fairlead certs rotate prod --ca cluster --dry-run  # show restarts and dependents",
-    "fairlead certs rotate prod --ca etcd --ca front-proxy --yes prod",
-    "fairlead certs rotate prod --ca all --yes prod --pause-before-drop",
+    "fairlead certs rotate main                         # reissue the nodes' certificates",
+    "fairlead certs rotate main --ca cluster --dry-run  # show restarts and dependents",
+    "fairlead certs rotate main --ca etcd --ca front-proxy --yes main",
+    "fairlead certs rotate main --ca all --yes main --pause-before-drop",
 )
 
 app = create_group_app("certs", "List and rotate certificates and CAs.")
@@ -99,7 +99,7 @@ def rotate(
         run_with_client(context, emergency_kubeconfig.refresh_all)
 
 
-@app.command(epilog=format_examples("fairlead certs dependents prod", "fairlead certs dependents prod -o json"))
+@app.command(epilog=format_examples("fairlead certs dependents", "fairlead certs dependents -o json"))
 def dependents(context: typer.Context, name: ClusterName, output: OutputOption = OutputFormat.TABLE) -> None:
     """Show what still depends on the old CA or key.
 

@@ -81,7 +81,7 @@ class Rotation:
 
     def _confirm(self, unfinished: Operation | None) -> None:
         """Prompt before a rotation starts or resumes. Raises `Invalid`, or `Refused` if it cannot pause as required."""
-        question = "Start the rotation?"
+        question = f"Start the rotation in cluster {self.cluster}?"
         if unfinished is not None:
             pauses = any(phase.name == AWAIT_DROP and phase.state != "done" for phase in unfinished.phases)
             if self.pause_before_drop and not pauses:
@@ -92,7 +92,8 @@ class Rotation:
                 )
             if get_rolling_state(unfinished) == "running" or is_awaiting_approval(unfinished):
                 return
-            question = "Resume the rotation?" if pauses else "Resume the rotation and complete it without a pause?"
+            ending = "" if pauses else " and complete it without a pause"
+            question = f"Resume the rotation in cluster {self.cluster}{ending}?"
         if not self.yes:
             require_consent(question, f"--yes {self.cluster}")
 

@@ -10,9 +10,9 @@ from fairlead_cli.framework.options import ClusterName, YesOption, create_group_
 from fairlead_cli.framework.output import OutputFormat, OutputOption
 
 EXAMPLES = format_examples(
-    "fairlead secrets rotate-key prod --dry-run  # show restarts and dependents",
-    "fairlead secrets rotate-key prod",
-    "fairlead secrets rotate-key prod --yes prod",
+    "fairlead secrets rotate-key main --dry-run  # show restarts and dependents",
+    "fairlead secrets rotate-key main",
+    "fairlead secrets rotate-key main --yes main",
 )
 
 app = create_group_app("secrets", "Rotate the encryption key for Secrets.")

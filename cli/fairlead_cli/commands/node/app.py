@@ -18,7 +18,7 @@ from fairlead_cli.render.nodes import format_node, format_nodes_table
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
 
-app = create_group_app("node", "Manage nodes.")
+app = create_group_app("node", "Manage nodes and join tokens.")
 app.command("add", epilog=install.NODE_ADD_EXAMPLES)(install.add_nodes)
 app.command("reconnect", epilog=install.NODE_RECONNECT_EXAMPLES)(install.reconnect_nodes)
 app.command("check", epilog=check.EXAMPLES)(check.check)
@@ -38,7 +38,7 @@ app.command("accept", epilog=approval.APPROVE_EXAMPLES, hidden=True)(approval.ap
 app.command("refuse", epilog=approval.REJECT_EXAMPLES, hidden=True)(approval.reject)
 
 
-@app.command("ls", epilog=format_examples("fairlead node ls", "fairlead node ls --cluster lab -o wide"))
+@app.command("ls", epilog=format_examples("fairlead node ls", "fairlead node ls --cluster main -o wide"))
 def ls(
     context: typer.Context,
     cluster: ClusterFilter = "",
@@ -52,7 +52,7 @@ def ls(
     )
 
 
-@app.command(epilog=format_examples("fairlead node show lab-1", "fairlead node show lab-1 -o json"))
+@app.command(epilog=format_examples("fairlead node show web-1", "fairlead node show web-1 -o json"))
 def show(
     context: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NODE", help="Node name.")],

@@ -30,9 +30,9 @@ Preview = reboots_pb2.RebootPreview
 
 EXAMPLES = format_examples(
     "fairlead node reboot web-2",
-    "fairlead node reboot --cluster prod --dry-run            # show the waves and evictions",
-    "fairlead node reboot --cluster prod --if-required --yes  # after OS updates",
-    "fairlead node reboot --cluster prod --cancel",
+    "fairlead node reboot --cluster main --dry-run            # show the waves and evictions",
+    "fairlead node reboot --cluster main --if-required --yes  # after OS updates",
+    "fairlead node reboot --cluster main --cancel",
 )
 
 

@@ -56,7 +56,7 @@ _BUILDKIT_OPTIONS = (
 @docker_command(
     app,
     "fairlead docker build -t shop:1 --node web-1 .",
-    "fairlead docker build -t shop:1 -f docker/Dockerfile --build-arg VERSION=1 --target serve --cluster lab .",
+    "fairlead docker build -t shop:1 -f docker/Dockerfile --build-arg VERSION=1 --target serve --cluster main .",
     "tar cz . | fairlead docker build -t shop:1 --node web-1 -",
 )
 def build(

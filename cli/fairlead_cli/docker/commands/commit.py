@@ -24,7 +24,7 @@ tag_app = create_command_app()
 @docker_command(
     commit_app,
     "fairlead docker commit --node web-1 shop shop:test",
-    "fairlead docker commit --cluster lab -m 'with the fix' -c 'CMD [\"serve\"]' shop shop:fixed",
+    "fairlead docker commit --cluster main -m 'with the fix' -c 'CMD [\"serve\"]' shop shop:fixed",
 )
 def commit(
     context: typer.Context,

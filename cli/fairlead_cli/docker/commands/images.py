@@ -47,7 +47,7 @@ app = create_command_app()
     "fairlead docker images                               # if the fleet has one node",
     "fairlead docker images --node web-1 shop             # only the shop repository",
     "fairlead docker images --all -f dangling=true -q",
-    "fairlead docker images --cluster lab --format '{{.Node}} {{.Repository}}:{{.Tag}} {{.Size}}'",
+    "fairlead docker images --cluster main --format '{{.Node}} {{.Repository}}:{{.Tag}} {{.Size}}'",
 )
 def images(
     context: typer.Context,

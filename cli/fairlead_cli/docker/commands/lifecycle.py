@@ -132,7 +132,7 @@ def restart(
     run_batch_change(context, build_selector(node, cluster, all_nodes), containers, restart_container, output)
 
 
-@docker_command(rm_app, "fairlead docker rm --node web-1 shop", "fairlead docker rm -fv --cluster lab shop cache")
+@docker_command(rm_app, "fairlead docker rm --node web-1 shop", "fairlead docker rm -fv --cluster main shop cache")
 def rm(
     context: typer.Context,
     containers: Containers,

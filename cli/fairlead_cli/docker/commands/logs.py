@@ -47,7 +47,7 @@ class LogWriter(Protocol):
     app,
     "fairlead docker logs --node web-1 shop",
     "fairlead docker logs -f --tail 100 --node web-1 shop",
-    "fairlead docker logs -t --since 10m --cluster lab fairlead-kubelet     # all nodes of the cluster",
+    "fairlead docker logs -t --since 10m --cluster main fairlead-kubelet    # all nodes of the cluster",
     "fairlead docker logs --since 2026-11-26T15:00:00Z --until 2026-11-26T16:00:00Z --node web-1 shop",
 )
 def logs(

@@ -54,7 +54,7 @@ app = create_command_app()
     "fairlead docker ps                                   # if the fleet has one node",
     "fairlead docker ps -a --node web-1 --node web-2",
     "fairlead docker ps --all -f status=exited            # all nodes",
-    "fairlead docker ps --cluster lab --format 'table {{.Names}}\\t{{.Status}}'",
+    "fairlead docker ps --cluster main --format 'table {{.Names}}\\t{{.Status}}'",
     "fairlead docker ps --all -o json | jq -r '.[].containers[].image'",
 )
 def ps(

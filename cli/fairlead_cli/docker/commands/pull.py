@@ -41,7 +41,7 @@ ProgressCallback = Callable[[Message], None]
 app = create_command_app()
 
 
-@docker_command(app, "fairlead docker pull --node web-1 nginx", "fairlead docker pull -q --cluster lab debian:13")
+@docker_command(app, "fairlead docker pull --node web-1 nginx", "fairlead docker pull -q --cluster main debian:13")
 def pull(
     context: typer.Context,
     image: Annotated[str, typer.Argument(metavar="NAME[:TAG|@DIGEST]", help="Image to pull. Default tag: latest.")],

@@ -37,7 +37,7 @@ create_app = create_command_app()
     app,
     "fairlead docker run -it --rm --node web-1 debian sh",
     "fairlead docker run -d --name shop -p 80:8080 -v data:/data --restart always --node web-1 shop:1",
-    "fairlead docker run -d --name cache --cluster lab redis:8 --maxmemory 64mb",
+    "fairlead docker run -d --name cache --cluster main redis:8 --maxmemory 64mb",
 )
 @with_host_options
 def run_container(

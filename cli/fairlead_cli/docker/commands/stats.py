@@ -53,7 +53,7 @@ app = create_command_app()
     app,
     "fairlead docker stats --node web-1",
     "fairlead docker stats --no-stream --all --format 'table {{.Name}}\\t{{.MemUsage}}'",
-    "fairlead docker stats --cluster lab fairlead-kubelet fairlead-etcd",
+    "fairlead docker stats --cluster main fairlead-kubelet fairlead-etcd",
 )
 def stats(
     context: typer.Context,
