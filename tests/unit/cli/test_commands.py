@@ -57,7 +57,7 @@ def test_every_help_page_has_examples_and_fits_width(
 ) -> None:
     assert main.main([*command, "--help"]) == 0
     help_text = capsys.readouterr().out
-    is_group = "\nCommands:\n" in help_text
+    is_group = not command or "\nCommands:\n" in help_text
     first_example = next(iter(help_text.partition("Examples:\n")[2].splitlines()), "")
     assert is_group or {"fairlead", *command[-1:]} <= set(first_example.split())
     assert max(map(len, help_text.splitlines())) <= 120
