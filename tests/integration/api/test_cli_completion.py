@@ -37,8 +37,9 @@ def list_completions(*arguments: str) -> list[str]:
 @pytest.mark.parametrize(
     ("words", "offered"),
     [
-        (("kube",), ["kubeconfig", "kubeconfigs"]),
-        (("help", "kube"), ["kubeconfig", "kubeconfigs"]),
+        (("kube",), ["kubeconfig"]),
+        (("cluster", "kube"), ["kubeconfigs"]),
+        (("help", "kube"), ["kubeconfig"]),
         (("node", "c"), ["check", "cordon"]),
         (("node", "re"), ["reboot", "reconnect", "reject", "remove", "replace"]),
         (("get", "nodes", "-o", "w"), ["wide"]),

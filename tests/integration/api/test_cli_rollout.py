@@ -214,7 +214,8 @@ def test_restore_during_a_rotation_is_confirmed_without_approving_the_rotation(
 
 @pytest.mark.parametrize("verb", ["status", "pause", "resume", "confirm", "cancel", "undo"])
 def test_each_command_requires_one_existing_target(fairlead: Run, verb: str) -> None:
-    for targets in (*[()] * (verb != "status"), ("lab", "--agents"), ("--agents", "--fleet-ca")):
+    no_target = [] if verb in ("status", "pause") else [()]  # these two default to the only cluster
+    for targets in (*no_target, ("lab", "--agents"), ("--agents", "--fleet-ca")):
         result = fairlead("rollout", verb, *targets)
         assert (result.code != 0, "--fleet-ca" in result.err) == (True, True), result
     fairlead("rollout", verb, "typo").expect_error("typo")
