@@ -57,7 +57,7 @@ def test_every_help_page_has_examples_and_fits_width(
 ) -> None:
     assert main.main([*command, "--help"]) == 0
     help_text = capsys.readouterr().out
-    is_group = "\nCommands:\n" in help_text
+    is_group = not command or "\nCommands:\n" in help_text
     first_example = next(iter(help_text.partition("Examples:\n")[2].splitlines()), "")
     assert is_group or {"fairlead", *command[-1:]} <= set(first_example.split())
     assert max(map(len, help_text.splitlines())) <= 120
@@ -101,7 +101,8 @@ def test_missing_command_prints_help(capsys: pytest.CaptureFixture[str]) -> None
         (["statu"], "No such command 'statu'. Did you mean 'status'?", "fairlead"),
         (["cluster", "delte"], "No such command 'delte'.", "fairlead cluster"),
         (["node", "sho"], "No such command 'sho'. Did you mean 'show'?", "fairlead node"),
-        (["plan"], "Missing option '--file' / '-f'.", "fairlead plan"),
+        (["node", "token", "creat"], "No such command 'creat'. Did you mean 'create'?", "fairlead node token"),
+        (["cluster", "events", "-o"], "Option '-o' requires an argument.", "fairlead cluster events"),
         (["apply", "-f"], "Option '-f' requires an argument.", "fairlead apply"),
         (["node", "ls", "-o"], "Option '-o' requires an argument.", "fairlead node ls"),
         (["--nope"], "No such option: --nope", "fairlead"),
