@@ -17,6 +17,7 @@ from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.validation.component_options import SchemaLookup, describe_unchecked_options
 from fairlead_controller.spec import addon_rules
 from fairlead_controller.spec.chart_rules import list_chart_notes
+from fairlead_controller.spec.chart_sources import move_charts_to_files, require_chart_values
 from fairlead_controller.spec.charts import read_charts
 from fairlead_controller.spec.file_rules import collect_component_files
 from fairlead_controller.spec.manifests import read_manifests
@@ -57,6 +58,8 @@ def read_source(message: clusters_pb2.ClusterSource, schema_lookup: SchemaLookup
 
     If `accepted` is set, component options and zone records are not validated.
     """
+    charts = message.charts
+    message = move_charts_to_files(message)
     sizes = {path: len(text) for path, text in message.files.items()}
     check_total_size(sizes, MAX_UPLOAD_BYTES)
     if len(message.files) > MAX_FILES:
@@ -65,6 +68,7 @@ def read_source(message: clusters_pb2.ClusterSource, schema_lookup: SchemaLookup
         )
     file_name = message.file_name or "cluster.yaml"
     spec = parse_spec(message.spec_yaml, message.files, file_name, schema_lookup, accepted)
+    require_chart_values(spec.spec, charts)
     files = normalize_zone_files(spec, message.files)
     texts = {path: message.files[path] for path in list_manifest_files(spec.spec, message.files)}
     manifests = read_manifests(

@@ -15,6 +15,17 @@ import type { PlanClusterResponse__Output as PlanResponse } from "./build/types/
 const USAGE = "Usage: node build/js/apply.js CREDENTIAL.json cluster.yaml NAMESPACE/NAME CHART.tgz [VALUES.yaml...]";
 const PROTO_DIRECTORY = join(__dirname, "../../../../../proto");
 const KUBECONFIG = "admin.kubeconfig";
+// The impacts for which `fairlead apply` prompts. `unknown` is a check that could not run, which may hide a loss.
+const LOSSES = [
+  "data-deleted",
+  "data-stranded",
+  "crd-fields-lost",
+  "object-deleted",
+  "tenant-deleted",
+  "values-replaced",
+  "protection-removed",
+  "unknown",
+];
 
 function connect(credentialFile: string) {
   const definition = loadSync("fairlead/api/v1/clusters.proto", {
@@ -54,7 +65,13 @@ async function main([credentialFile, specFile, release, chartFile, ...valuesFile
 
   const plan = await call<PlanResponse>((options, done) => clusters.planCluster({ source }, options, done));
   for (const { action, release, chart } of plan.releases) console.log(`Plan: ${action} ${release} (${chart})`);
-  if (plan.dataDeletions.length > 0) throw new Error("Not applied: the plan deletes data.");
+  const losses = [
+    ...plan.dataDeletions.map(({ name, description }) => `${name} ${description}`),
+    ...plan.impacts.filter(({ kind }) => LOSSES.includes(kind)).map(({ message }) => message),
+    ...plan.releases.filter(({ action }) => action === "uninstall").map(({ release }) => `${release} is uninstalled.`),
+    ...plan.moves.filter(({ action }) => action === "MOVE_ACTION_RELEASE").map(({ node }) => `${node} is removed.`),
+  ];
+  if (losses.length > 0) throw new Error(["Not applied, because the plan can lose data:", ...losses].join("\n"));
 
   const change = { source, pin: plan.pin, requestId: randomUUID() }; // the pin rejects a plan that has changed
   const accepted = await call<ApplyResponse>((options, done) => clusters.applyCluster(change, options, done));

@@ -14,12 +14,14 @@ from cryptography.hazmat.primitives import serialization
 from structlog.testing import capture_logs
 
 from fairlead import Client, Denied, Invalid, read_source
-from fairlead.api.v1.clusters_pb2 import ChartSource, ClusterSource
+from fairlead.api.v1.clusters_pb2 import ChartSource, ClusterSource, ValidateClusterRequest
 from fairlead.api.v1.kubeconfigs_pb2 import KubernetesAccess
 from fairlead.client import contexts
+from fairlead_controller.offline.validation import validate_cluster
 from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.controller.helm_agent import pack_chart, run_helm_agent
 from fairlead_testing.doc_pages import ROOT
+from fairlead_wire.kubernetes.helm_charts import MAX_RELEASES
 from fairlead_wire.kubernetes.helm_releases import parse_request
 from fairlead_wire.protocol.object_targets import HelmTarget
 from fairlead_wire.security.identity import Role, build_csr, generate_key
@@ -90,6 +92,23 @@ def test_incomplete_or_ambiguous_chart_is_rejected(client):
         assert term in " ".join(map(str, (caught.value, *caught.value.problems)))
 
 
+def test_offline_validation_reads_the_chart_field():
+    assert validate_cluster(ValidateClusterRequest(source=build_source())).cluster == "lab"
+    with pytest.raises(Invalid) as caught:
+        validate_cluster(ValidateClusterRequest(source=build_source(values=())))
+    assert [problem.where for problem in caught.value.problems] == ["spec.charts.0.valuesFiles"]
+
+
+def test_request_has_no_more_charts_than_a_spec_can_use(client):
+    source = build_source()
+    for number in range(MAX_RELEASES - 1):
+        source.charts.get_or_create(f"unused/{number}")
+    client.clusters.validate_cluster(source=source)
+    source.charts.get_or_create("unused/last")
+    with pytest.raises(Invalid):
+        client.clusters.validate_cluster(source=source)
+
+
 def test_generated_key_is_only_in_the_response(beside, cluster, client):
     with capture_logs() as logs:
         kubeconfig = client.clusters.issue_kubeconfig(name=LAB, generate_key=True).kubeconfig
@@ -158,6 +177,12 @@ def test_typescript_example_applies_a_chart_and_gets_a_kubeconfig(beside, helm_a
     kubeconfig = Path("admin.kubeconfig")
     assert_complete(kubeconfig.read_text())
     assert kubeconfig.stat().st_mode & 0o777 == 0o600
+
+    kubeconfig.unlink()
+    spec.write_text(CHART_SPEC + "  backups: {retention: 1}\n")
+    deleting = run_example()
+    assert (deleting.returncode, kubeconfig.exists()) == (1, False)
+    assert "snapshots" in deleting.stderr
 
     spec.write_text(CHART_SPEC + "  netwrok: {}\n")
     rejected = run_example()

@@ -9,7 +9,6 @@ from dataclasses import replace
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.access import get_caller, require_cluster_access
-from fairlead_controller.api.actions.chart_sources import move_charts_to_files, require_chart_values
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
 from fairlead_controller.model.cluster_state import Cluster
@@ -84,16 +83,11 @@ async def _parse_in_thread(
     deps: ApiDependencies, message: clusters_pb2.ClusterSource, authorized_name: str, accepted: bool
 ) -> SpecSource:
     """Parse a spec in a worker thread, one at a time per user."""
-
-    def parse() -> SpecSource:
-        return read_source(move_charts_to_files(message), deps.get_option_schema, accepted)
-
     # A thread cannot be canceled, so a caller who disconnects still holds their lock until it finishes.
     async with deps.parser_locks.setdefault(get_caller().name, asyncio.Lock()):
-        source = await run_shielded(asyncio.to_thread(parse))
+        source = await run_shielded(asyncio.to_thread(read_source, message, deps.get_option_schema, accepted))
     if source.spec.name != authorized_name:
         require_cluster_access(source.spec.name)
-    require_chart_values(source.spec.spec, message)
     return source
 
 

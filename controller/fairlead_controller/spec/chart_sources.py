@@ -2,17 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.kubernetes.helm_charts import MAX_RELEASES
 from fairlead_wire.kubernetes.helm_releases import CHART_FILE_PREFIX, encode_chart_upload
 from fairlead_wire.reasons import Reason
 
 
 def move_charts_to_files(message: clusters_pb2.ClusterSource) -> clusters_pb2.ClusterSource:
-    """Return an equivalent source that has its charts in `files`. Raises `Invalid` if a chart is in both fields."""
+    """Return an equivalent source that has its charts in `files`.
+
+    Raises `Invalid` if there are too many charts, or if a chart is in both fields.
+    """
     if not message.charts:
         return message
+    if len(message.charts) > MAX_RELEASES:
+        raise Invalid(
+            f"The request has too many charts: {len(message.charts)}.",
+            f"Send only the charts in spec.charts, which can have at most {MAX_RELEASES} entries.",
+        )
     moved = clusters_pb2.ClusterSource(spec_yaml=message.spec_yaml, files=message.files, file_name=message.file_name)
     for key, chart in sorted(message.charts.items()):
         path = f"{CHART_FILE_PREFIX}{key}"
@@ -22,11 +33,11 @@ def move_charts_to_files(message: clusters_pb2.ClusterSource) -> clusters_pb2.Cl
     return moved
 
 
-def require_chart_values(spec: ClusterConfig, message: clusters_pb2.ClusterSource) -> None:
+def require_chart_values(spec: ClusterConfig, charts: Mapping[str, clusters_pb2.ChartSource]) -> None:
     """Raise `Invalid` unless each chart has one text per values file. Otherwise Helm would silently use defaults."""
     problems = []
     for index, entry in enumerate(spec.charts):
-        chart = message.charts.get(entry.key)
+        chart = charts.get(entry.key)
         if chart is not None and len(chart.values_yaml) != len(entry.values_files):
             counts = f"has length {len(entry.values_files)}, but `values_yaml` has length {len(chart.values_yaml)}."
             problems.append(Problem(f"spec.charts.{index}.valuesFiles", counts))
