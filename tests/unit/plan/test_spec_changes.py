@@ -26,6 +26,7 @@ def describe(before, after):
         {"auth": "hunter2"},
         {"hosts": [{"header": {"Authorization": ["Basic hunter2"]}}]},
         {"client_secret": "hunter2"},
+        {"Authorization": "Basic hunter2"},
         {"staticPodURLHeader": {"X-Session": ["hunter2"]}},
         {"mirror": "https://me:hunter2@example.com"},
     ],

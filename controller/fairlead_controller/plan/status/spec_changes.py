@@ -21,7 +21,8 @@ DEFAULTS = "defaults"
 MAX_VALUE_LENGTH = 200
 _MAX_WHOLE_LIST_LENGTH = 60
 _SECRET_KEY = re.compile(
-    r"(passw(or)?d|secret|token|credentials?|cookie|headers?|(api|access)[-_]?key|\bauth)($|[.\[])", re.IGNORECASE
+    r"(passw(or)?d|secret|token|credentials?|cookie|header|(api|access)[-_]?key|\bauth)($|[.\[])|\bauthorization$",
+    re.IGNORECASE,
 )
 _PLAIN_TEXT = re.compile(r"[\w./@+=:*~-]+( [\w./@+=:*~-]+)*")
 
