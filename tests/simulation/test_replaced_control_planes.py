@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from grpc.aio import AioRpcError
@@ -70,14 +71,15 @@ def power_off_server(server: SimulatedServer) -> None:
 
 @pytest.mark.parametrize("is_running", [False, True], ids=["failed", "running"])
 @pytest.mark.parametrize("successor", ["", "nodes/lab-4"], ids=["any free node", "by name"])
-def test_control_plane_node_is_replaced_by_another_server(is_running: bool, successor: str) -> None:
+@pytest.mark.parametrize("intent", [COUNT_INTENT, NAMED_INTENT], ids=["count", "names"])
+def test_control_plane_node_is_replaced_by_another_server(intent: Any, is_running: bool, successor: str) -> None:
     async def run() -> None:
-        fleet = SimulatedFleet(Schedule(1, (0.0,) * 4, (COUNT_INTENT,), ()), TableStore())
+        fleet = SimulatedFleet(Schedule(1, (0.0,) * 4, (intent,), ()), TableStore())
         asyncio.get_running_loop().set_task_factory(create_process_task)
         fleet.controller.start()
         for server in fleet.servers:
             server.start()
-        await fleet.user.submit_intent(COUNT_INTENT)
+        await fleet.user.submit_intent(intent)
         await wait_until(
             lambda: has_operation_succeeded(fleet) and len(list_voters(fleet)) == 3, fleet, "three control planes"
         )

@@ -16,7 +16,7 @@ from fairlead_controller.volumes.objects import build_claim, build_volume
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.user import CLUSTER
 from fairlead_testing.simulation.volumes.fleet import VOLUME_PATH
-from fairlead_testing.simulation.volumes.kubernetes import CLAIM, CLAIMS, VOLUMES
+from fairlead_testing.simulation.volumes.kubernetes import CLAIM, CLAIMS, LOG_CLAIM, VOLUMES
 from fairlead_testing.simulation.volumes.restic import DATA_FILE
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario
 from fairlead_wire.errors import Refused, Unreachable
@@ -45,6 +45,43 @@ async def run_surveys(user, monkeypatch):
     await user.open_planner()  # without a storage add-on, only known volumes start a survey
     monkeypatch.setattr(survey.Survey, "is_current", lambda *_: False)
     await user.fleet.advance_time(95.0)
+
+
+@pytest.mark.parametrize("has_s3", [False, True])
+@pytest.mark.parametrize("has_log", [False, True])
+def test_lost_volume_without_a_backup_starts_empty_only_on_request(simulate, has_s3, has_log):
+    claims = [CLAIM, LOG_CLAIM] if has_log else [CLAIM]
+
+    async def plan(user, empty_claims):
+        return await plan_missing(await user.manager.open_planner(CLUSTER, has_s3), empty_claims=empty_claims)
+
+    async def test(user):
+        if not has_s3:
+            user.fleet.controller.bucket = None
+        assert await plan(user, claims) == ([], {}), "a volume that exists is never emptied"
+        user.power_off("lab-2")
+        await user.fleet.advance_time(90.0)
+        groups, skipped = await plan(user, claims)
+        assert (groups, skipped[CLAIM].reason) == ([], Reason.NODE_AWAY)
+
+        await user.forget("lab-2")
+        await user.fleet.advance_time(30.0)
+        groups, skipped = await plan(user, ())
+        assert (groups, skipped[CLAIM].reason) == ([], Reason.VOLUME_BACKUP_NOT_FOUND)
+        [group], _ = await plan(user, claims)
+        await user.submit(group)
+        await user.wait_for_volume_operations()
+
+        assert [item.phase for item in user.operations] == [VolumePhase.SUCCEEDED] * len(claims)
+        directory = user.get_node("lab-1").resolve(VOLUME_PATH)
+        assert (list(directory.iterdir()), directory.stat().st_mode & 0o777) == ([], 0o777)
+        assert {volume.node for volume in (await user.manager.refresh(CLUSTER)).volumes} == {"lab-1"}
+        assert await plan(user, claims) == ([], {})
+        for path in user.fleet.paths:  # the simulated pod requires its file
+            (user.get_node("lab-1").resolve(path) / DATA_FILE).touch()
+        user.fleet.may_go_back = True
+
+    simulate(test, has_log=has_log)
 
 
 def list_recoveries(user):

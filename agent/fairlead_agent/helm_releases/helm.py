@@ -48,7 +48,7 @@ class Command:
     `revision` is the target of a rollback. With `takes_over`, Helm adopts objects that it has not created.
     `forces_conflicts` requires a release that uses server-side apply. `creates_namespace` would remove the labels and
     annotations that a chart has set on an existing namespace. With `keeps_history`, an uninstallation leaves the
-    release's revisions.
+    release's revisions. Without `may_wait`, Helm waits only for hooks, whatever the release specifies.
     """
 
     action: HelmReleaseAction
@@ -58,6 +58,7 @@ class Command:
     forces_conflicts: bool = True
     creates_namespace: bool = False
     keeps_history: bool = False
+    may_wait: bool = True
 
 
 @dataclass(frozen=True)
@@ -135,7 +136,7 @@ class Helm:
             HelmReleaseAction.UNINSTALL: [],
         }[command.action]
         switches = {
-            "--wait": release.waits,
+            "--wait": release.waits and command.may_wait,
             "--create-namespace": command.creates_namespace,
             "--keep-history": command.keeps_history,
             "--no-hooks": not command.runs_hooks,

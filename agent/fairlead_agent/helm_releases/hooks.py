@@ -50,9 +50,10 @@ class HookMonitor:
         self.hook: Hook | None = None
         self.pod = self.log = self.problem = ""
         self._secrets = PodSecrets(api)
+        self._is_hook_pending = False
 
     def describe_progress(self) -> str:
-        if self.hook is None:
+        if self.hook is None or not self._is_hook_pending:
             return f"running `helm {self._action}`"
         problem = f" ({self.problem})" if self.problem else ""
         return f"waiting for the {self.hook.event} hook {self.hook.target.label}{problem}"
@@ -88,6 +89,7 @@ class HookMonitor:
             await self._update_hook()
             if self.hook is not None and (pods := await list_hook_pods(self._api, self.hook)):
                 await self._read_log(max(pods, key=lambda pod: pod["metadata"]["creationTimestamp"]))
+            self._is_hook_pending = self.hook is not None and await _is_pending(self._api, self.hook)
 
     async def _update_hook(self) -> None:
         """Read Helm's latest record if it has changed. Helm saves the record before each hook."""
@@ -117,6 +119,18 @@ class HookMonitor:
             if log := (await self._api.send("GET", target, accept="*/*")).rstrip():
                 await self._secrets.read(pod, is_refresh=log != self.log)
                 self.pod, self.log = f"{namespace}/{name}", log
+
+
+async def _is_pending(api: KubernetesApi, hook: Hook) -> bool:
+    """Return whether Helm still waits for a hook. Helm's record lists the last hook as running even after its end."""
+    target = hook.target
+    path = f"namespaces/{quote(target.namespace, safe='')}/{target.kind.lower()}s/{quote(target.name, safe='')}"
+    if target.kind == "Pod":
+        pod = await api.get(f"/api/v1/{path}")
+        return pod is not None and get_field(pod, "status", "phase") != "Succeeded"
+    job = await api.get(f"/apis/batch/v1/{path}") if target.kind == "Job" else None
+    conditions = [(item.get("type"), item.get("status")) for item in get_list(job, "status", "conditions")]
+    return job is not None and ("Complete", "True") not in conditions
 
 
 async def list_hook_pods(api: KubernetesApi, hook: Hook) -> list[Document]:

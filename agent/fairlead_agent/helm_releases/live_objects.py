@@ -10,6 +10,7 @@ from typing import Any
 from fairlead_agent.components.field_ownership import MANAGER
 from fairlead_agent.helm_releases.api import HelmReleaseError, ObjectLocator
 from fairlead_agent.helm_releases.manifests import ChartObject
+from fairlead_agent.helm_releases.readiness import explain_unready, list_cron_job_claims, waits_for_consumer
 from fairlead_agent.kubernetes.client import METADATA_ONLY, Document, KubernetesApi
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.annotations import JOB_VERSION, MANIFESTS, OWNER
@@ -57,6 +58,29 @@ class LiveObjects:
         path = await self.find_path(item)
         content = await self._api.get(path) if path else None
         return LiveObject(item, path, content) if content else None
+
+    async def list_idle_claims(self, objects: Sequence[ChartObject]) -> list[ChartObject]:
+        """Return the PVCs of a release that stay Pending until a CronJob runs."""
+        claims = list_cron_job_claims(objects)
+        if not claims:
+            return []
+        classes = [item async for item in self._api.list_items("/apis/storage.k8s.io/v1/storageclasses")]
+        classes += [dict(item.content) for item in objects if item.kind == "StorageClass"]
+        idle = []
+        for item in claims:
+            live = await self.find(item)
+            if waits_for_consumer(live.content if live else item.content, classes):
+                idle.append(item)
+        return idle
+
+    async def find_unready(self, objects: Sequence[ChartObject]) -> list[tuple[ChartObject, str]]:
+        """Return the objects that are not ready, each with the reason."""
+        reasons = []
+        for item in objects:
+            live = await self.find(item)
+            if reason := explain_unready(live.content if live else None):
+                reasons.append((item, reason))
+        return reasons
 
     async def explain_why_kept(self, live: LiveObject) -> str:
         """Return why an object that leaves its release must stay, by the rules for manifests, or ""."""

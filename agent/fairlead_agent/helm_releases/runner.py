@@ -10,6 +10,7 @@ reinstallation, as in k3s, would delete volumes.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -28,7 +29,7 @@ from fairlead_agent.helm_releases.decide import (
 from fairlead_agent.helm_releases.helm import Command, Helm, is_connection_error
 from fairlead_agent.helm_releases.hooks import HookMonitor, find_running_hook
 from fairlead_agent.helm_releases.live_objects import LiveObjects
-from fairlead_agent.helm_releases.manifests import omit_objects
+from fairlead_agent.helm_releases.manifests import ChartObject, omit_objects
 from fairlead_agent.helm_releases.planning import HelmReleasePlan, HelmReleasePlanner
 from fairlead_agent.helm_releases.records import (
     DEPLOYED,
@@ -52,6 +53,10 @@ from fairlead_wire.kubernetes.object_fields import get_field
 MAX_ATTEMPTS = 5
 _INTERRUPTION = "Helm was interrupted"
 HOOK_POLL_SECONDS = 2.0
+READINESS_POLL_SECONDS = 1.0
+_NOT_READY = " not ready. status: "
+"""A part of Helm's error after a timeout, and of the agent's."""
+_WAIT_HINT = "If that is expected, set `wait: false` in the chart's entry."
 _MAX_ERROR_LENGTH = 1500
 
 
@@ -95,7 +100,12 @@ class HelmReleaseRunner:
             return
         outcome = find_outcome(run, latest)
         if outcome == SUCCEEDED:
-            await self._record_success(run)
+            try:
+                await self._resume_waiting(run, latest)
+            except HelmReleaseError as problem:
+                await self._record_failure(run, str(problem))
+            else:
+                await self._record_success(run)
             return
         if outcome == FAILED and latest is not None:
             self._records.append(record := await self._store.read_record(latest))
@@ -105,6 +115,36 @@ class HelmReleaseRunner:
                 return
         await self._fail_unfinished(latest)
         await self._store.save_run(replace(run, phase=INTERRUPTED))
+
+    async def _resume_waiting(self, run: Run, latest: HelmRevision | None) -> None:
+        """Repeat the wait that an agent may have been doing in Helm's place, unless a newer change is assigned."""
+        if latest is None or not run.digest or run.change_id != self._release.change_id or not self._release.waits:
+            return
+        objects = await self._read_objects(latest)
+        if await self._live.list_idle_claims(objects):
+            await self._wait_until_ready(objects)
+
+    async def _read_objects(self, revision: HelmRevision) -> list[ChartObject]:
+        self._records.append(record := await self._store.read_record(revision))
+        return await asyncio.to_thread(record.list_objects)
+
+    async def _wait_until_ready(self, objects: Sequence[ChartObject]) -> None:
+        """Wait in place of `helm --wait`. After the timeout, mark the revision as failed and raise."""
+        self._monitor = None
+        self._live = LiveObjects(self._api)  # The chart may have added kinds.
+        idle_claims = await self._live.list_idle_claims(objects)
+        objects = [item for item in objects if item not in idle_claims]
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + self._release.timeout_seconds
+        while unready := await self._live.find_unready(objects):
+            if loop.time() >= deadline:
+                error = ", ".join(f"resource {item.label}{_NOT_READY}{reason}" for item, reason in unready)
+                for revision in (await self._store.read_history())[-1:]:
+                    await self._store.mark_failed(revision, "The release did not become ready")
+                raise HelmReleaseError(error)
+            self._progress = f"waiting for {unready[0][0].label} ({unready[0][1]})"
+            await asyncio.sleep(READINESS_POLL_SECONDS)
+            objects = [item for item, _ in unready]
 
     async def _fail_unfinished(self, latest: HelmRevision | None) -> None:
         if latest is not None and latest.is_in_progress:
@@ -148,9 +188,13 @@ class HelmReleaseRunner:
         if any(hook.event == "post-delete" for hook in plan.hooks):
             await self._uninstall_repeatably(plan.command, run)
             return
-        await self._execute(plan.command, run)
+        idle_claims = await self._live.list_idle_claims(plan.after) if self._release.waits else []
+        await self._execute(replace(plan.command, may_wait=not idle_claims), run)
         if plan.command.action is HelmReleaseAction.INSTALL:
             await self._confirm_installation()
+        if idle_claims:  # Helm's revision has the real names, even if a template generates them.
+            history = await self._store.read_history()
+            await self._wait_until_ready(await self._read_objects(history[-1]))
 
     async def _uninstall_repeatably(self, command: Command, run: Run) -> None:
         """Uninstall a release, and delete its revisions only after its post-delete hooks have succeeded.
@@ -245,4 +289,6 @@ class HelmReleaseRunner:
             records.append(self._monitor.record)
         secrets = list_release_secrets(self._helm.request.chart.values, records)
         summary = redact(error, secrets)[:_MAX_ERROR_LENGTH].rstrip(".")
-        return summary, self._monitor.describe_failure(secrets) if self._monitor else ""
+        details = self._monitor.describe_failure(secrets) if self._monitor else ""
+        has_failed_hook = self._monitor is not None and self._monitor.hook is not None
+        return summary, _WAIT_HINT if _NOT_READY in error and not has_failed_hook else details

@@ -28,6 +28,7 @@ from fairlead_agent.volumes.backup_copies import BackupCopies
 from fairlead_agent.volumes.containers import JOB_LABEL, remove_container
 from fairlead_agent.volumes.directories import (
     check_mounted,
+    create_empty_copy,
     discard_copy,
     locate_directory,
     prepare_copy,
@@ -151,6 +152,9 @@ class VolumeCommands:
             target = await self._locate(command, command.rename_to)
             renaming = asyncio.to_thread(rename_directory, directory, target, command.generation)
             return Result(exists=await run_shielded(renaming))
+        if command.HasField("create_empty"):
+            await run_shielded(asyncio.to_thread(create_empty_copy, directory))
+            return Result(exists=True)
         if command.HasField("compute_digest"):
             return Result(output=await asyncio.to_thread(compute_tree_digest, directory))
         if command.HasField("discard"):

@@ -49,6 +49,12 @@ def prepare_copy(directory: Path, max_file_bytes: int = 0) -> None:
     directory.mkdir()
 
 
+def create_empty_copy(directory: Path) -> None:
+    """Create a copy like a newly provisioned volume, to which a pod can write with any user ID."""
+    prepare_copy(directory)
+    directory.chmod(0o777)
+
+
 def _remove_unsafe_entries(directory: Path, max_file_bytes: int) -> None:
     """Delete the entries of a copy that restic cannot update in place. The restore creates them again.
 

@@ -141,6 +141,7 @@ def backup(
         "fairlead volume restore shop/data --dry-run",
         "fairlead volume restore shop/data --backup 4f2a91c0 --to shop/data-copy",
         "fairlead volume restore --missing  # after `fairlead node forget`",
+        "fairlead volume restore --missing --empty shop/data  # if it has no backup",
     )
 )
 @_add_change_options
@@ -170,6 +171,14 @@ def restore(
             "--ignore-unreachable", help="With --missing: continue if an unreachable node may have newer data."
         ),
     ] = False,
+    empty: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--empty",
+            metavar="CLAIM",
+            help="With --missing: create an empty volume for this PVC if it has no backup. Can be repeated.",
+        ),
+    ] = None,
 ) -> None:
     """Restore a volume from a backup.
 
@@ -182,7 +191,7 @@ def restore(
     If the claim was recently recreated or has shrunk sharply, the command lists the candidates and requires --backup.
 
     --missing searches all nodes for the newest contents, and otherwise uses a backup, even an unverified one.
-    If one is damaged, the next attempt uses another backup.
+    If one is damaged, the next attempt uses another backup. --missing also works without S3 storage.
 
     Ctrl-C stops watching the progress but does not cancel the restore.
     """
@@ -195,6 +204,8 @@ def restore(
         )
     if ignore_unreachable and not missing:
         raise Invalid("--ignore-unreachable requires --missing.", "Omit the option to restore one claim.")
+    if empty and not missing:
+        raise Invalid("--empty requires --missing.", f"Run `fairlead volume restore --missing --empty {empty[0]}`.")
     if skip_damaged and not backup_id:
         raise Invalid(
             "--skip-damaged requires a claim and --backup.", "Run `fairlead volume ls CLAIM` to list backups."
@@ -211,7 +222,9 @@ def restore(
             only_this_claim=only,
         )
         if claim
-        else volumes_pb2.RestoreMissingVolumesRequest(cluster=name, ignore_unreachable=ignore_unreachable)
+        else volumes_pb2.RestoreMissingVolumesRequest(
+            cluster=name, ignore_unreachable=ignore_unreachable, empty_claims=empty
+        )
     )
     options.run_request(request)
 

@@ -153,6 +153,8 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
         elif item.phase == "discard":
             yield f"Permanently delete the contents of volume {item.claim} from before the {item.action}:"
             yield f"  {item.previous_path} on {item.previous_node}"
+        elif item.action == "restore" and not item.backup.id:
+            yield f"Replace the lost volume {item.claim} with an empty volume{item.node and f' on {item.node}'}."
         else:
             yield _format_headline(item)
             kept = f"kept on {item.previous_node}" if item.previous_node else "kept"

@@ -1,21 +1,21 @@
-"""Sets the Kubernetes version in the user's spec file, and keeps its encoding, line endings and comments."""
+"""Repeats a change of the stored spec in the user's file, and keeps its encoding, line endings and comments."""
 
 from __future__ import annotations
 
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from fairlead_controller.offline.specs import read_name_and_version
+from fairlead_controller.offline.specs import parse_stored_text, read_name_and_version
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.util.atomic_files import replace_file
 from fairlead_wire.util.text_files import decode_text, read_limited
 
 MAX_OCCURRENCES = 20
-"""The old version can also be in comments or image tags. The file is parsed once for each occurrence."""
+"""The old value can also be in comments or image tags. The file is parsed once for each occurrence."""
 
 
 def write_kubernetes_version(path: Path, cluster: str, old: str, new: str) -> bool:
@@ -23,20 +23,38 @@ def write_kubernetes_version(path: Path, cluster: str, old: str, new: str) -> bo
 
     Many fleets have a cluster with the default name, so a spec with any other version is not changed.
     """
+    return _edit_file(
+        path,
+        old.removeprefix("v"),
+        new.removeprefix("v"),
+        lambda text: read_name_and_version(text) == (cluster, new),
+    )
+
+
+def write_control_plane_node(path: Path, cluster: str, old: str, new: str, names: Collection[str]) -> bool:
+    """Replace a name in a cluster's `controlPlane.nodes`, and return whether the spec lists exactly `names` now."""
+
+    def has_names(text: str) -> bool:
+        with suppress(FairleadError):
+            spec = parse_stored_text(text)
+            return spec.name == cluster and sorted(spec.spec.control_plane.nodes) == sorted(names)
+        return False
+
+    return _edit_file(path, old, new, has_names)
+
+
+def _edit_file(path: Path, old: str, new: str, is_current: Callable[[str], bool]) -> bool:
+    """Replace the one occurrence of a text that makes a spec current, and return whether it is current now."""
     with suppress(FairleadError, OSError):
         with path.open("rb") as file:
             content = read_limited(file, str(path))
-        if _has_version(content, cluster, new):
+        if is_current(decode_text(content, "the spec", "#")):
             return True
-        for edited in islice(_replace_each(content, old.removeprefix("v"), new.removeprefix("v")), MAX_OCCURRENCES):
-            if _has_version(edited, cluster, new):
+        for edited in islice(_replace_each(content, old, new), MAX_OCCURRENCES):
+            if is_current(decode_text(edited, "the spec", "#")):
                 replace_file(path.resolve(), edited, stat.S_IMODE(path.stat().st_mode))
                 return True
     return False
-
-
-def _has_version(content: bytes, cluster: str, version: str) -> bool:
-    return read_name_and_version(decode_text(content, "the spec", "#")) == (cluster, version)
 
 
 def _replace_each(content: bytes, old: str, new: str) -> Iterator[bytes]:

@@ -128,6 +128,8 @@ async def _record_restore(runner: PhaseRunner) -> None:
     own_paths = list_repository_paths(get_repository_path(operation.cluster, operation.target, operation.lineage))
     if operation.action not in (VolumeAction.RESTORE, VolumeAction.UNDO) or operation.repository not in own_paths:
         return
+    if operation.starts_empty:  # the volume has no repository
+        return
     backup_id = operation.backup.id if operation.backup else ""
     with suppress(FairleadError, TimeoutError):
         timeout = timeout_unless_slow(RECORD_TIMEOUT_SECONDS, runner.access.has_slow_node)

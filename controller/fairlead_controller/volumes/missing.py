@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from fairlead_controller.model.backups.volumes import Volume, VolumeAction, VolumeCopy
@@ -23,9 +23,12 @@ from fairlead_wire.reasons import Reason
 
 
 async def plan_missing(
-    planner: VolumePlanner, ignores_unreachable: bool = False
+    planner: VolumePlanner, ignores_unreachable: bool = False, empty_claims: Collection[str] = ()
 ) -> tuple[list[Group], dict[str, FairleadError]]:
-    """Return the operations for all volumes without their newest contents, and why each other such claim is skipped."""
+    """Return the operations for all volumes without their newest contents, and why each other such claim is skipped.
+
+    Each of `empty_claims` gets an empty volume if no disk and no backup has its contents.
+    """
     lost = await list_lost_volumes(planner)
     planner = replace(
         planner,
@@ -33,7 +36,9 @@ async def plan_missing(
         lost_claims=frozenset(volume.claim for volume in lost),
         searches_fleet=True,
     )
-    recovery = _Recovery(planner, await planner.list_disks(), ignores_unreachable, [], {})
+    for claim in empty_claims:
+        planner.require_volume(claim)
+    recovery = _Recovery(planner, await planner.list_disks(), ignores_unreachable, empty_claims, [], {})
     handled = {item.claim for item in planner.inventory.operations if item.changes_volume}
     for volume in planner.placer.sort_volumes(planner.inventory.volumes):
         if volume.claim not in handled and not recovery.is_in_place(volume):
@@ -88,6 +93,7 @@ class _Recovery:
     planner: VolumePlanner
     disks: DiskListing
     ignores_unreachable: bool
+    empty_claims: Collection[str]
     groups: list[Group]
     skipped: dict[str, FairleadError]
 
@@ -100,9 +106,11 @@ class _Recovery:
         try:
             copies = {volume: copy for volume in missing if (copy := self._choose_copy(volume))}
             self._check_partners_unchanged(copies, [volume for volume in group if volume not in missing])
-            backups = self._choose_backups([volume for volume in missing if volume not in copies])
+            absent = [volume for volume in missing if volume not in copies]
+            empty = [item for item in absent if item.claim in self.empty_claims and not self._list_backups(item)]
+            backups = self._choose_backups([volume for volume in absent if volume not in empty])
             returns = [await self.planner.plan_return(volume, copy) for volume, copy in copies.items()]
-            restores = await self.planner.plan_downloads(backups)
+            restores = await self.planner.plan_downloads(backups, empty=empty)
             self.groups.extend([await self.planner.join(part) for part in (returns, restores) if part])
         except FairleadError as error:
             for volume in missing:
@@ -189,10 +197,26 @@ class _Recovery:
             try:
                 chosen[volume.claim] = self._choose_backup(volume)
             except Missing as error:  # a claim without backups, such as a cache, does not hold up its partners
-                self.skipped[volume.claim] = error
+                self.skipped[volume.claim] = error if self._list_backups(volume) else self._build_loss_error(volume)
                 continue
             chosen = find_partner_backups(self.planner.inventory, chosen[volume.claim][1]) | chosen
         return {volume.claim: chosen[volume.claim] for volume in volumes if volume.claim in chosen}
+
+    def _build_loss_error(self, volume: Volume) -> Missing:
+        access = self.planner.access
+        command = f"fairlead volume restore --missing --empty {volume.claim} --cluster {access.state.cluster.name}"
+        if self.ignores_unreachable:
+            command += " --ignore-unreachable"
+        next_step = f"To start its pods with an empty volume, run `{command}`."
+        is_node_lost = volume.node not in ("", *access.members)
+        if is_node_lost:
+            next_step += f" To keep the data instead, repair {volume.node}, and add it to the cluster again."
+        place = f"{volume.path} on {volume.node}" if is_node_lost else volume.path
+        return Missing(
+            f"Volume {volume.claim} has no backup, and its data was only in {place}.",
+            next_step,
+            reason=Reason.VOLUME_BACKUP_NOT_FOUND,
+        )
 
     def _find_largest_size(self, volume: Volume) -> int:
         return max((backup.size for _, backup in self._list_backups(volume)), default=0)

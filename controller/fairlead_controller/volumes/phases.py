@@ -77,7 +77,20 @@ class PhaseRunner:
             raise Refused("The new backup is not in the bucket.", "Check the bucket's lifecycle rules.")
         return replace(operation, backup=backup)
 
+    async def _create_empty(self, operation: VolumeOperation) -> VolumeOperation:
+        node = operation.node
+        result = await self.access.run_step(node, operation.target, copy=operation.incoming_copy, create_empty=True)
+        if not result.exists:
+            raise Refused(
+                f"The agent on {node} is too old to create an empty volume.",
+                "Run `fairlead agents upgrade`.",
+                reason=Reason.AGENT_TOO_OLD,
+            )
+        return operation
+
     async def _stage(self, operation: VolumeOperation) -> VolumeOperation:
+        if operation.starts_empty:
+            return await self._create_empty(operation)
         async with self.open_repository() as repository:
             if (backup := operation.backup) is None:
                 assert operation.source is not None

@@ -84,7 +84,7 @@ class VolumePlanner:
         """Return the operations that back up and verify volumes, with their partners unless those are excluded."""
         groups: list[Group] = []
         planned = set[str]()
-        for volume in map(self._require_volume, claims):
+        for volume in map(self.require_volume, claims):
             if volume.claim in planned:
                 continue
             partners = [
@@ -128,26 +128,31 @@ class VolumePlanner:
         linked = set[str]().union(*pods, (member.claim for member in await self.list_group(volume)))
         return bool(pods) and claim not in linked
 
-    async def plan_downloads(self, backups: Mapping[str, StoredBackup], node: str = "") -> list[VolumeOperation]:
-        """Return the operations that restore a backup into each claim, all on one node."""
+    async def plan_downloads(
+        self, backups: Mapping[str, StoredBackup], node: str = "", empty: Sequence[Volume] = ()
+    ) -> list[VolumeOperation]:
+        """Return the operations that restore a backup into each claim and recreate `empty`, all on one node."""
         sizes = {}
         for claim, (record, backup) in backups.items():
             existing = self.inventory.find_volume(claim)
             sizes[existing or await self._derive_volume(record.volume, claim)] = backup.disk_bytes
             if not node and existing and existing.node in self.access.members:
                 node = existing.node
+        node = node or next((volume.node for volume in empty if volume.node in self.access.members), "")
+        all_sizes = sizes | dict.fromkeys(empty, 0)
         if node:
-            await self.placer.reserve(sizes, node)
-        elif sizes:
-            node = await self.placer.choose_node(sizes)
-        return [
+            await self.placer.reserve(all_sizes, node)
+        elif all_sizes:
+            node = await self.placer.choose_node(all_sizes)
+        downloads = [
             replace(await self._plan_switch(VolumeAction.RESTORE, volume, node), repository=record.path, backup=backup)
             for volume, (record, backup) in zip(sizes, backups.values(), strict=True)
         ]
+        return [*downloads, *[await self._plan_switch(VolumeAction.RESTORE, volume, node) for volume in empty]]
 
     async def plan_move(self, claim: str, node: str) -> Group:
         """Return the operations that bring a local volume, and the others of its pods, to a node."""
-        volume = self._require_volume(claim)
+        volume = self.require_volume(claim)
         if (first := await self._plan_arrival(volume, node)) is None:
             raise Refused(
                 f"Volume {claim} is already available on {node}.", "Run `fairlead volume ls` to see its node."
@@ -184,7 +189,7 @@ class VolumePlanner:
 
     async def plan_undo(self, claim: str) -> Group:
         """Return the operations that bring back the contents from before the latest unconfirmed operation."""
-        requested = self._require_volume(claim)
+        requested = self.require_volume(claim)
         unconfirmed = list_unconfirmed(self.inventory.operations, claim)
         undone = await find_previous(self.access, requested, unconfirmed)
         operations = {}
@@ -265,7 +270,8 @@ class VolumePlanner:
             )
         return replace(volume, capacity=get_field(live, "spec", "resources", "requests", "storage") or volume.capacity)
 
-    def _require_volume(self, claim: str) -> Volume:
+    def require_volume(self, claim: str) -> Volume:
+        """Return a claim's volume. Raises `Missing`."""
         if (volume := self.inventory.find_volume(claim)) is None:
             raise Missing(
                 f"Claim {claim} is not bound to a local or shared volume in cluster {self.access.state.cluster.name}.",

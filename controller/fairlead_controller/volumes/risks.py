@@ -13,8 +13,11 @@ from fairlead_controller.volumes.requests import VolumePlanner
 async def list_warnings(planner: VolumePlanner, group: Sequence[VolumeOperation]) -> AsyncIterator[str]:
     """Yield what a user should know before a group of operations starts."""
     first = group[0]
+    for operation in group:
+        if operation.starts_empty:
+            yield f"Volume {operation.claim} starts empty. Its pods run without their previous data."
     if first.action is VolumeAction.RESTORE:
-        for warning in _describe_backups(planner, group):
+        for warning in _describe_backups(planner, [item for item in group if not item.starts_empty]):
             yield warning
         if first.skips_damaged:
             yield (
@@ -64,7 +67,9 @@ def _describe_backups(planner: VolumePlanner, group: Sequence[VolumeOperation]) 
 async def _list_other_instants(planner: VolumePlanner, group: Sequence[VolumeOperation]) -> list[str]:
     """Return the partners of the first claim that do not get a backup from the same instant."""
     first = group[0]
-    assert first.backup is not None
+    if first.backup is None:
+        emptied = {item.claim for item in group if item.starts_empty}
+        return sorted({volume.claim for volume in await planner.list_group(first.source or first.target)} - emptied)
     if first.source:
         partners = {volume.claim for volume in await planner.list_group(first.source) if not volume.is_excluded}
     else:

@@ -140,7 +140,7 @@ def _diagnose_claim(namespace: str, name: str, objects: ClusterObjects) -> Diagn
         return Diagnosis("claim-missing", (f"{subject} does not exist",), "Create the claim, or correct its name.")
     restore = (
         "Run `fairlead volume restore --missing` to restore it from a backup. "
-        "If there is none, delete the claim and the pod to start with an empty volume."
+        "If there is none, the command offers an empty volume."
     )
     if claim.phase == "Lost":
         return Diagnosis("volume-lost", (f"the PersistentVolume of {subject} was deleted",), restore)

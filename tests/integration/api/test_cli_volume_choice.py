@@ -31,3 +31,23 @@ def test_listing_shows_the_partners_of_a_backup(beside, monkeypatch, tmp_path, f
     world = World(beside, monkeypatch, tmp_path)
     world.backups[:] = [replace(BACKUP, group="instant", partners=("shop/wal",))]
     assert "shop/wal" in fairlead("volume", "ls", DATA.claim).out
+
+
+def test_lost_volume_without_s3_suggests_a_command_that_needs_consent(beside, monkeypatch, tmp_path, fairlead):
+    world = World(beside, monkeypatch, tmp_path)
+    world.volumes, world.backups, world.bucket = [replace(DATA, node="lab-3")], [], None
+    world.nodes_with_data.clear()
+    refusal = fairlead("volume", "restore", "--missing", "-y")
+    command = re.findall("`fairlead (.+? --empty .+?)`", refusal.err)[0].split()
+    assert (refusal.code, fairlead(*command).code, world.list_operations()) == (1, 1, [])
+    assert fairlead(*command, "-y").code == 0
+    assert [(item.claim, item.starts_empty) for item in world.list_operations()] == [(DATA.claim, True)]
+
+
+def test_empty_volume_never_replaces_a_backup(beside, monkeypatch, tmp_path, fairlead):
+    world = World(beside, monkeypatch, tmp_path)
+    world.volumes = [DATA]
+    world.nodes_with_data.clear()
+    assert fairlead("volume", "restore", "--missing", "--empty", "shop/typo", "-y").code == 1
+    assert fairlead("volume", "restore", "--missing", "--empty", DATA.claim, "-y").code == 0
+    assert [item.backup for item in world.list_operations()] == [BACKUP]

@@ -47,7 +47,7 @@ async def test_replacement_is_previewed_and_validated_before_any_change() -> Non
             assert (await expect_error(preview_replacement("lab-1", "nodes/nobody"))).reason == "NODES_LACKING"
             assert (await expect_error(preview_replacement("lab-1", "nodes/lab-1"))).reason == "NODES_LACKING"
             await anna.apply_and_wait(f"{SPEC}  controlPlane: {{nodes: [lab-1]}}\n")
-            assert "spec.controlPlane.nodes" in (await expect_error(preview_replacement("lab-1"))).next_step
+            assert (await preview_replacement("lab-1")).successor == "nodes/free-1"
         assert server.events("replacement-accepted") == []
 
 

@@ -473,3 +473,35 @@ async def test_previews_and_errors_contain_no_secrets(bench):
     assert HIDDEN in rejected.message
     for secret in ("horse", "from-chart", base64.b64encode(b"second-horse").decode()):
         assert secret not in f"{changed} {unrendered} {rejected}"
+
+
+async def build_cron_job_objects(bench):
+    """Create a StorageClass that waits for a consumer, and return a PVC of that class with its CronJob."""
+    settings = {"provisioner": "example.com/none", "volumeBindingMode": "WaitForFirstConsumer"}
+    await bench.write(build_object("StorageClass", bench.namespace, "storage.k8s.io/v1", **settings))
+    claim = build_claim()
+    claim["spec"] = {**claim["spec"], "storageClassName": bench.namespace}
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    job = {"spec": {"template": {"spec": {**POD_SPEC, "restartPolicy": "Never", "volumes": volumes}}}}
+    return claim, build_object("CronJob", "report", "batch/v1", spec={"schedule": "@daily", "jobTemplate": job})
+
+
+async def test_claim_of_a_cron_job_may_stay_pending(bench):
+    bench.release = replace(bench.release, waits=True, timeout_seconds=2)
+    objects = await build_cron_job_objects(bench)
+    await bench.apply(build_chart(*objects))
+
+    for unready in (build_stateful_set("whenScaled"), build_claim("unused")):
+        result = await bench.try_apply(build_chart(*objects, unready))
+        assert (result.applied, list_labels(unready)[0] in result.message) == (False, True), result.message
+        assert (await bench.list_statuses())[-1] == "failed"
+
+    await bench.apply(build_chart(*objects), is_undo=True)
+    await bench.apply(build_chart(*objects, SETTINGS))
+
+
+async def test_installation_that_did_not_become_ready_can_be_corrected(bench):
+    bench.release = replace(bench.release, waits=True, timeout_seconds=2)
+    objects = await build_cron_job_objects(bench)
+    assert not (await bench.try_apply(build_chart(*objects, build_claim("unused")))).applied
+    await bench.apply(build_chart(*objects))

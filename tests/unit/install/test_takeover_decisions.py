@@ -44,7 +44,10 @@ def test_takeover_ignores_the_build_that_an_upgrade_has_replaced():
     [
         ("CCC", "count: 3", ""),
         ("cCC", "count: 3", "add replace"),
-        ("cCCW", "nodes: [a]", "add -f forget"),
+        ("cCCW", "nodes: [a]", "add replace"),
+        ("cCCw", "nodes: [a]", "forget add replace"),
+        ("ccCCC", "nodes: [a]", "add replace add replace"),
+        ("ccC", "nodes: [a]", "recover forget forget add -f"),
         ("ccC", "count: 3", "recover forget forget add"),
         ("cW", "nodes: [a]", "ls restore forget add"),
         ("Cw", "count: 1", "add forget"),

@@ -57,6 +57,7 @@ def suggest_volume_commands(node: nodes_pb2.Node, impact: nodes_pb2.NodeImpact, 
     return [
         f"To check the backups of the volumes, run `{program} volume ls {option}`.",
         f"After the node has left, restore them with `{program} volume restore --missing {option}`.",
+        "A volume without a backup exists only on that server. If you can repair the server, do that instead.",
     ]
 
 
@@ -89,13 +90,14 @@ def describe_leftovers(name: str, impact: nodes_pb2.NodeImpact) -> Iterator[str]
         )
         yield from lines
         yield "Copy the data that you need before you wipe the server."
-    if any(volume.claim and volume.phase == "Bound" for volume in impact.volumes):
-        yield (
-            "Pods that need these volumes stay Pending. To start such a pod with an empty volume, delete the "
-            "pod and its PVC."
-        )
-    if _list_local_claims(impact):
-        yield "To restore the volumes from their backups instead, run `fairlead volume restore --missing`."
+    local_claims = _list_local_claims(impact)
+    bound_claims = [volume.claim for volume in impact.volumes if volume.claim and volume.phase == "Bound"]
+    if bound_claims:
+        yield "Pods that need these volumes stay Pending."
+    if local_claims:
+        yield "Run `fairlead volume restore --missing`. For a volume without a backup, it offers an empty volume."
+    if others := [claim for claim in bound_claims if claim not in local_claims]:
+        yield f"To start with an empty volume for {', '.join(others)}, recreate the PVC and its pod."
 
 
 def choose_display(output: OutputFormat) -> OperationDisplay:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -21,7 +22,8 @@ from fairlead_cli.commands.node.impact import (
 from fairlead_cli.framework.operation import follow_operation, format_command, handle_interrupt
 from fairlead_cli.framework.options import DryRunFlag, YesOption, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
-from fairlead_cli.render.console import colorize
+from fairlead_cli.lookup import get_config
+from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name, to_epoch_seconds
 from fairlead_wire.errors import FairleadError, Refused
@@ -45,6 +47,12 @@ def replace(
             "a worker to replace a control plane node.",
         ),
     ] = "",
+    file: Annotated[
+        Path,
+        typer.Option(
+            "--file", "-f", metavar="FILE", help="Spec in which to update `controlPlane.nodes`, if it is set."
+        ),
+    ] = Path("cluster.yaml"),
     yes: YesOption = "",
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the replacement to complete.")] = True,
     output: OutputOption = OutputFormat.TABLE,
@@ -54,6 +62,8 @@ def replace(
 
     For a control plane node, this also replaces its etcd member while the cluster keeps running. If the old node is
     running, it is drained and removed from the fleet. If it has failed, it is forgotten (force-removed).
+
+    If `controlPlane.nodes` lists the old node, the command updates that list in the cluster and in your spec file.
 
     Before you confirm, the command lists the volumes and etcd snapshots that will stay on the old server. They are not
     copied to the new server.
@@ -78,7 +88,7 @@ def replace(
     retry_command = format_command(context)
     with handle_interrupt(retry_command):
         run_with_client(
-            context, lambda client: _replace_node(client, name, request, wait, program, retry_command, output)
+            context, lambda client: _replace_node(client, name, request, file, wait, program, retry_command, output)
         )
 
 
@@ -86,6 +96,7 @@ async def _replace_node(
     client: Client,
     name: str,
     request: nodes_pb2.ReplaceNodeRequest,
+    file: Path,
     wait: bool,
     program: str,
     retry_command: str,
@@ -94,6 +105,7 @@ async def _replace_node(
     """Request a node's replacement and, with `wait`, follow it to the end."""
     response = await client.call(client.nodes.ReplaceNode, request, CALL_TIMEOUT_SECONDS)
     successor = get_short_name(response.successor)
+    await _update_spec_file(client, get_short_name(response.operation.cluster), name, successor, file)
     lines = [f"Replacing node {name} with {successor}. To watch the progress, run `{program} status --watch`."]
     if wait:
         response.operation.CopyFrom(await follow_operation(client, response.operation, choose_display(output)))
@@ -105,6 +117,19 @@ async def _replace_node(
         ):
             lines.append(departure.message)
     print_result(output, to_plain(response), lambda: "\n".join((*lines, *describe_leftovers(name, response.impact))))
+
+
+async def _update_spec_file(client: Client, cluster: str, old: str, new: str, file: Path) -> None:
+    """Repeat the controller's change of `controlPlane.nodes` in the user's spec, so that the next apply keeps it."""
+    names = (await get_config(client, cluster)).control_plane.nodes
+    if new not in names:
+        return
+    from fairlead_cli.update.spec_file import write_control_plane_node  # slow to import
+
+    if write_control_plane_node(file, cluster, old, new, names):
+        print_err(f"{file} now lists {new} in `controlPlane.nodes`. Update other copies of the spec too.")
+    else:
+        print_err(f"Before the next `apply`, replace {old} with {new} in `controlPlane.nodes` of your spec file.")
 
 
 def _check_replaced(operation: operations_pb2.Operation, name: str, command: str) -> None:

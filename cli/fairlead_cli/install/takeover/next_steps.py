@@ -27,10 +27,14 @@ def list_repair_commands(
     if lost_control_planes == control_planes:  # no etcd member is left
         return [f"fairlead snapshot ls {name}", "fairlead snapshot restore SNAPSHOT", *forget, add]
     if 2 * len(lost_control_planes) >= len(control_planes):  # etcd has lost quorum
-        return [f"fairlead cluster recover {name}", *forget, add]
-    if config.control_plane.nodes:
-        edit = f"# in spec.controlPlane.nodes, replace {' and '.join(lost_control_planes)} with NEW"
-        return [add, edit, "fairlead apply -f cluster.yaml --no-wait", *forget]
-    if len(lost) == 1:
-        return [add, f"fairlead node replace {lost[0]} --with NEW"]
-    return [*forget, add]
+        commands = [f"fairlead cluster recover {name}", *forget, add]
+        if config.control_plane.nodes:
+            edit = f"# in spec.controlPlane.nodes, replace {' and '.join(lost_control_planes)} with the new servers"
+            commands += [edit, "fairlead apply -f cluster.yaml"]
+        return commands
+    if len(lost) > 1 and not config.control_plane.nodes:
+        return [*forget, add]
+    commands = [f"fairlead node forget {node}" for node in lost if node not in lost_control_planes]
+    for node in lost_control_planes:
+        commands += [add, f"fairlead node replace {node} --with NEW"]
+    return commands

@@ -276,10 +276,11 @@ class TakeoverPlanner:
         plan.result["next_steps"] = commands = self._list_repair_commands()
         if commands:
             plan.notes.append("\n  ".join((f"If you cannot repair {', '.join(lost)}, use a new server:", *commands)))
+            plan.notes.append("Then run `fairlead volume restore --missing` to find and restore the lost volumes.")
         plan.notes.append(
             "Replace the old controller's address in your DNS records, in Prometheus and in image names.\n"
             "The old controller's disk still contains the fleet's keys, which decrypt all backups. If you cannot erase "
-            "the disk, replace the S3 access key, and then rotate the CAs."
+            "the disk, replace any S3 access key, and then rotate the CAs."
         )
         self.server.host.change(report, "finish_takeover")
         return ", ".join(lost) or "none"

@@ -19,9 +19,11 @@ from fairlead_controller.api.actions.forget_node import (
 )
 from fairlead_controller.api.actions.preflight import check_control_plane_firewalls
 from fairlead_controller.api.actions.replacement_choice import choose_successor
+from fairlead_controller.api.actions.replacement_spec import describe_outdated_settings, rename_control_plane_node
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import DEFAULT_DRAIN_SECONDS, Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.preflight import Finding
@@ -92,6 +94,7 @@ class NodeReplacer:
             )
             if not result.is_repeated:
                 _transfer_role(repositories, result, cluster, self._deps.clock.now())
+                cluster = _store_renamed_spec(repositories, result, cluster, event)
             superseded.extend(item.id for item in running)
             operation = acceptor.start_node_change(repositories, cluster, event, result.successor.name)
             return replace(result, operation=operation)
@@ -160,13 +163,6 @@ class NodeReplacer:
         if not is_connected:
             self._forgetter.check_unreachable(name, membership.node.id, len(repositories.nodes.all()))
             check_not_last_control_plane(membership, connected)
-        if name in cluster.spec.spec.control_plane.nodes:
-            raise Refused(
-                f"Cannot replace {name}: the spec of cluster {cluster.name} lists it by name as a control plane node.",
-                f"Replace {name} with the new node in spec.controlPlane.nodes and run `fairlead apply`. The old node "
-                "then leaves automatically.",
-                reason=Reason.NODE_NEEDED,
-            )
         fleet = Fleet(repositories.nodes.all(), repositories.claims.all(), connected)
         successor = choose_successor(membership, cluster, fleet, request.successor)
         check_node_change_allowed(repositories, successor, "use")
@@ -234,6 +230,28 @@ def _transfer_role(repositories: Repositories, result: NodeReplacement, cluster:
         forget_node(repositories, result.membership.node, now)
 
 
+def _store_renamed_spec(repositories: Repositories, result: NodeReplacement, cluster: Cluster, cause: Event) -> Cluster:
+    """Store a revision that lists the successor if the spec names the old node, and return the newest revision."""
+    old = result.membership.node.name
+    if old not in cluster.spec.spec.control_plane.nodes:
+        return cluster
+    revision = repositories.clusters.get_revision(cluster.name, cluster.revision)
+    assert revision is not None
+    spec, spec_yaml = rename_control_plane_node(cluster.spec, revision.spec_yaml, old, result.successor.name)
+    renamed = repositories.clusters.add_revision(
+        spec, spec_yaml, cluster.files, cause.at, cause.principal, cluster.image_pins, cluster.edition
+    )
+    for operation in repositories.operations.list_running(cluster.name):
+        if operation.revision == cluster.revision:  # A newer revision would supersede an apply or an upgrade.
+            repositories.operations.put(replace(operation, revision=renamed.revision))
+    message = (
+        f"Stored revision {renamed.revision} of cluster {cluster.name}, which lists {result.successor.name} instead of "
+        f"{old} in spec.controlPlane.nodes."
+    )
+    mutations.record_event(repositories, cause.at, "revision-accepted", message, cluster.name)
+    return renamed
+
+
 def _build_successor_claim(repositories: Repositories, result: NodeReplacement, cluster: Cluster) -> Claim:
     """Return the claim for the replacement node. A worker promoted to the control plane keeps its pod CIDR."""
     claims = repositories.claims.all()
@@ -249,6 +267,15 @@ def _build_successor_claim(repositories: Repositories, result: NodeReplacement, 
     )
 
 
+def warn_about_settings(result: NodeReplacement) -> list[str]:
+    """Return a warning for each setting of the spec that a user must adapt to the successor."""
+    cluster = result.membership.cluster
+    if cluster is None:
+        return []
+    old = result.membership
+    return list(describe_outdated_settings(cluster.spec.spec, old.node, result.successor, old.role))
+
+
 def describe_replacement_effects(result: NodeReplacement) -> Iterator[str]:
     """Yield a message for each consequence of replacing a node."""
     old = result.membership.node.name
@@ -258,6 +285,8 @@ def describe_replacement_effects(result: NodeReplacement) -> Iterator[str]:
     if result.is_repeated:
         yield f"{old} is already being replaced with {new}. This request continues that replacement."
     yield f"{new} replaces {old} as a {result.membership.role.value} node{cluster_suffix}."
+    if cluster and old in cluster.spec.spec.control_plane.nodes:
+        yield f"A new revision of the spec lists {new} instead of {old} in spec.controlPlane.nodes."
     if result.membership.role is NodeRole.CONTROL_PLANE:
         order = f"after {new} becomes a voting member" if result.is_connected else f"before {new} joins"
         yield f"{old} is removed from etcd {order}. No etcd data is lost, because the other members have a copy."

@@ -56,7 +56,7 @@ def _choose_by_placement(membership: NodeMembership, cluster: Cluster, fleet: Fl
         nodes=tuple(node for node in fleet.nodes if node.id != old.id),
         claims=tuple(claim for claim in fleet.claims if claim.node_id != old.id),
     )
-    placement = place_nodes(cluster, fleet_without_old)
+    placement = place_nodes(_select_by_count(cluster), fleet_without_old)
     placed_ids = [
         claim.node_id
         for claim in placement.claims
@@ -69,6 +69,16 @@ def _choose_by_placement(membership: NodeMembership, cluster: Cluster, fleet: Fl
     if placement.problems or not candidate_ids:
         raise _build_refusal(f"No free node is available to replace {old.name}.")
     return fleet.get_node(candidate_ids[0])
+
+
+def _select_by_count(cluster: Cluster) -> Cluster:
+    """Return a cluster whose spec has the number of its control plane nodes instead of their names."""
+    config = cluster.spec.spec
+    if not config.control_plane.nodes:
+        return cluster
+    control_plane = config.control_plane.model_copy(update={"nodes": (), "count": len(config.control_plane.nodes)})
+    config = config.model_copy(update={"control_plane": control_plane})
+    return replace(cluster, spec=cluster.spec.model_copy(update={"spec": config}))
 
 
 def _build_refusal(message: str) -> Refused:

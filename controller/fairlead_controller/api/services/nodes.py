@@ -268,6 +268,7 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         if request.validate_only:
             timeout = _compute_query_timeout(context)
             impact.warnings.extend(await self._replacer.warn_about_firewalls(replacement, timeout))
+            impact.warnings.extend(replace_node.warn_about_settings(replacement))
         else:
             request.id = replacement.membership.node.id
             replacement = await self._replacer.replace(name, request)

@@ -162,10 +162,12 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         self, request: volumes_pb2.RestoreMissingVolumesRequest, context: Any
     ) -> volumes_pb2.RestoreMissingVolumesResponse:
         """Start restoring the volumes without a directory. A repeated call also returns the running operations."""
-        planner = await self._manager.open_planner(_parse_cluster(request.cluster))
-        groups, skipped = await plan_missing(planner, request.ignore_unreachable)
-        change = await self._start(request, planner, groups, skipped)
+        empty_claims = {_parse_claim(claim) for claim in request.empty_claims}
         messages = await self._open_messages()
+        # Without S3 storage, only the disks are searched. An unreachable bucket may have backups, and is an error.
+        planner = await self._manager.open_planner(_parse_cluster(request.cluster), messages.bucket is not None)
+        groups, skipped = await plan_missing(planner, request.ignore_unreachable, empty_claims)
+        change = await self._start(request, planner, groups, skipped)
         change.operations.extend(
             messages.build_operation(item) for item in planner.inventory.operations if item.changes_volume
         )

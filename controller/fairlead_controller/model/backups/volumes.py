@@ -277,6 +277,11 @@ class VolumeOperation:
         return not self.tenant and self.principal != _CONTROLLER
 
     @property
+    def starts_empty(self) -> bool:
+        """Whether the operation replaces a lost volume with an empty one."""
+        return self.action is VolumeAction.RESTORE and self.backup is None
+
+    @property
     def installed_generation(self) -> int:
         """The generation of the new contents. The previous contents get `generation`."""
         return self.generation + 1 if self.generation else 0

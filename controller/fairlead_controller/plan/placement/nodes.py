@@ -170,15 +170,24 @@ class _PlacementBuilder:
 
     def _check_named_node(self, name: str, node: Node | None) -> None:
         """Record a problem if a node that the spec names is not enrolled or not available."""
+        unlisted = [
+            other.name
+            for other in self._nodes
+            if self._get_current_role(other) is NodeRole.CONTROL_PLANE
+            and not other.leaves
+            and other.name not in self._spec.control_plane.nodes
+        ]
+        hint = f". If {' or '.join(unlisted)} has replaced {name}, list that node instead" if unlisted else ""
         if node is None:
             enrolled_names = ", ".join(enrolled.name for enrolled in self._nodes) or "none"
             self._problems.append(
                 f"spec.controlPlane.nodes lists {name}, which is not enrolled (enrolled nodes: {enrolled_names}): "
-                "run `fairlead token create` to get a join command for it"
+                f"run `fairlead token create` to get a join command for it{hint}"
             )
         elif not self._is_available(node):
             self._problems.append(
                 f"spec.controlPlane.nodes lists {name}, {self._explain_unavailable(node)} (choose another node)"
+                f"{hint if node.leaves else ''}"
             )
 
     def _explain_unavailable(self, node: Node) -> str:

@@ -54,11 +54,6 @@ def _advise_on_replacement(state: ClusterState, names: Sequence[str]) -> str:
     # Without a healthy member, etcd cannot accept a replacement.
     if not quorum.get_healthy_member_ids(state):
         return ""
-    if state.cluster.spec.spec.control_plane.nodes:
-        return (
-            "If a control plane node is permanently lost, replace it in spec.controlPlane.nodes with another node, "
-            f"run `fairlead apply --no-wait`, then run `fairlead node forget {names[0]}`."
-        )
     commands = " and ".join(f"`fairlead node replace {name}`" for name in names)
     return f"If a control plane node is permanently lost, run {commands}."
 

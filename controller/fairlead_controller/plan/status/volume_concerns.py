@@ -85,7 +85,7 @@ def check_locations(facts: ClusterFacts) -> Iterator[Concern]:
         reason = f"These volumes have no directory, or an outdated one: {join_names(inventory.misplaced)}."
         remedy = f"Run `fairlead volume restore --missing --cluster {cluster}` to find their newest contents."
         if not inventory.repositories:
-            remedy += " That requires S3 storage. If a volume's data is permanently lost, delete its claim and pods."
+            remedy += " For a volume without a backup, the command offers an empty volume."
         yield Concern((), VOLUME, reason, "", remedy)
 
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/volumes.proto\x12\x11\x66\x61irlead.agent.v1\"\xbe\x04\n\rVolumeCommand\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tis_shared\x18\x02 \x01(\x08\x12\r\n\x05image\x18\x03 \x01(\t\x12\x0c\n\x04\x63opy\x18\x04 \x01(\t\x12\x41\n\x13\x65viction_thresholds\x18\x14 \x03(\x0b\x32$.fairlead.agent.v1.EvictionThreshold\x12\x12\n\ngeneration\x18\x0c \x01(\x03\x12\x32\n\nrun_restic\x18\x05 \x01(\x0b\x32\x1c.fairlead.agent.v1.RunResticH\x00\x12\x13\n\trename_to\x18\x06 \x01(\tH\x00\x12\x11\n\x07\x64iscard\x18\x07 \x01(\x08H\x00\x12\x17\n\rmeasure_space\x18\x15 \x01(\x08H\x00\x12/\n\x06\x66reeze\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.FreezePodsH\x00\x12\x0e\n\x04thaw\x18\t \x01(\x08H\x00\x12\x36\n\x08run_hook\x18\n \x01(\x0b\x32\".fairlead.agent.v1.ExecInContainerH\x00\x12\x37\n\x07request\x18\x0b \x01(\x0b\x32$.fairlead.agent.v1.KubernetesRequestH\x00\x12\x38\n\x0b\x62\x61\x63kup_copy\x18\r \x01(\x0b\x32!.fairlead.agent.v1.BackupCopyStepH\x00\x12\x15\n\x0blist_copies\x18\x0e \x01(\x08H\x00\x12\x18\n\x0e\x63ompute_digest\x18\x0f \x01(\x08H\x00\x42\x06\n\x04step\"\x87\x01\n\x0e\x42\x61\x63kupCopyStep\x12\x14\n\nstart_from\x18\x01 \x01(\tH\x00\x12\x10\n\x06update\x18\x02 \x01(\x08H\x00\x12\x11\n\x07\x63\x61pture\x18\x03 \x01(\x08H\x00\x12\x14\n\nsave_index\x18\x04 \x01(\tH\x00\x12\x1a\n\x12has_remote_writers\x18\x05 \x01(\x08\x42\x08\n\x06\x61\x63tion\"\x8d\x01\n\x0f\x42\x61\x63kupCopyState\x12\x12\n\nis_unknown\x18\x01 \x01(\x08\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\x12\x15\n\rmissing_bytes\x18\x03 \x01(\x03\x12\x14\n\x0cplaceholders\x18\x04 \x01(\x03\x12\x12\n\ndisk_bytes\x18\x05 \x01(\x03\x12\x14\n\x0cpass_seconds\x18\x06 \x01(\x01\"P\n\nVolumeCopy\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x63opy\x18\x02 \x01(\t\x12\x12\n\ngeneration\x18\x03 \x01(\x03\x12\x12\n\nchanged_at\x18\x04 \x01(\x01\"L\n\x11\x45victionThreshold\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x15\n\rfree_fraction\x18\x03 \x01(\x01\"\x95\x01\n\tRunRestic\x12\x0c\n\x04\x61rgs\x18\x01 \x03(\t\x12\r\n\x05grant\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x13\n\x0bkeeps_cache\x18\x04 \x01(\x08\x12\x16\n\x0erequired_bytes\x18\x05 \x01(\x03\x12\x16\n\x0emax_file_bytes\x18\x32 \x01(\x03\x12\x14\n\x0cskip_damaged\x18\x33 \x01(\x08\"/\n\nFreezePods\x12\x0c\n\x04uids\x18\x01 \x03(\t\x12\x13\n\x0bmax_seconds\x18\x02 \x01(\x05\"Q\n\x0f\x45xecInContainer\x12\x14\n\x0c\x63ontainer_id\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x17\n\x0ftimeout_seconds\x18\x03 \x01(\x03\"A\n\x11KubernetesRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\t\"\xb1\x02\n\x0cVolumeResult\x12\x0c\n\x04\x63ode\x18\x03 \x01(\x05\x12\x0e\n\x06output\x18\x04 \x01(\t\x12\x0e\n\x06\x65xists\x18\x05 \x01(\x08\x12\x12\n\ngeneration\x18\x06 \x01(\x03\x12\x37\n\x0b\x62\x61\x63kup_copy\x18\x07 \x01(\x0b\x32\".fairlead.agent.v1.BackupCopyState\x12-\n\x06\x63opies\x18\x08 \x03(\x0b\x32\x1d.fairlead.agent.v1.VolumeCopy\x12\x19\n\x0cusable_bytes\x18\x14 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\ncopy_bytes\x18\x15 \x01(\x03\x12\x12\n\nlost_files\x18\x32 \x03(\t\x12\x17\n\x0flost_file_count\x18\x33 \x01(\x03\x42\x0f\n\r_usable_bytesJ\x04\x08\x01\x10\x02J\x04\x08\x02\x10\x03\"6\n\x17TunnelRepositoryRequest\x12\r\n\x05grant\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"(\n\x18TunnelRepositoryResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"g\n\x0eMeasureVolumes\x12\r\n\x05roots\x18\x01 \x03(\t\x12\x13\n\x0bshared_root\x18\x02 \x01(\t\x12\x31\n\x0bsize_limits\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.SizeLimit\"3\n\tSizeLimit\x12\x11\n\tdirectory\x18\x01 \x01(\t\x12\x13\n\x0blimit_bytes\x18\x02 \x01(\x03\"c\n\x0fMeasuredVolumes\x12\x39\n\x0b\x64irectories\x18\x01 \x03(\x0b\x32$.fairlead.agent.v1.MeasuredDirectory\x12\x15\n\ris_incomplete\x18\x02 \x01(\x08\"\x8f\x01\n\x11MeasuredDirectory\x12\x0c\n\x04root\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nused_bytes\x18\x03 \x01(\x03\x12\r\n\x05\x66iles\x18\x04 \x01(\x03\x12\x12\n\nis_partial\x18\x05 \x01(\x08\x12\x13\n\x0b\x61ge_seconds\x18\x06 \x01(\x01\x12\x12\n\nis_limited\x18\x07 \x01(\x08\x32\x8a\x01\n\x17VolumeRepositoryService\x12o\n\x10TunnelRepository\x12*.fairlead.agent.v1.TunnelRepositoryRequest\x1a+.fairlead.agent.v1.TunnelRepositoryResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/volumes.proto\x12\x11\x66\x61irlead.agent.v1\"\xd6\x04\n\rVolumeCommand\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tis_shared\x18\x02 \x01(\x08\x12\r\n\x05image\x18\x03 \x01(\t\x12\x0c\n\x04\x63opy\x18\x04 \x01(\t\x12\x41\n\x13\x65viction_thresholds\x18\x14 \x03(\x0b\x32$.fairlead.agent.v1.EvictionThreshold\x12\x12\n\ngeneration\x18\x0c \x01(\x03\x12\x32\n\nrun_restic\x18\x05 \x01(\x0b\x32\x1c.fairlead.agent.v1.RunResticH\x00\x12\x13\n\trename_to\x18\x06 \x01(\tH\x00\x12\x11\n\x07\x64iscard\x18\x07 \x01(\x08H\x00\x12\x17\n\rmeasure_space\x18\x15 \x01(\x08H\x00\x12/\n\x06\x66reeze\x18\x08 \x01(\x0b\x32\x1d.fairlead.agent.v1.FreezePodsH\x00\x12\x0e\n\x04thaw\x18\t \x01(\x08H\x00\x12\x36\n\x08run_hook\x18\n \x01(\x0b\x32\".fairlead.agent.v1.ExecInContainerH\x00\x12\x37\n\x07request\x18\x0b \x01(\x0b\x32$.fairlead.agent.v1.KubernetesRequestH\x00\x12\x38\n\x0b\x62\x61\x63kup_copy\x18\r \x01(\x0b\x32!.fairlead.agent.v1.BackupCopyStepH\x00\x12\x15\n\x0blist_copies\x18\x0e \x01(\x08H\x00\x12\x18\n\x0e\x63ompute_digest\x18\x0f \x01(\x08H\x00\x12\x16\n\x0c\x63reate_empty\x18\x10 \x01(\x08H\x00\x42\x06\n\x04step\"\x87\x01\n\x0e\x42\x61\x63kupCopyStep\x12\x14\n\nstart_from\x18\x01 \x01(\tH\x00\x12\x10\n\x06update\x18\x02 \x01(\x08H\x00\x12\x11\n\x07\x63\x61pture\x18\x03 \x01(\x08H\x00\x12\x14\n\nsave_index\x18\x04 \x01(\tH\x00\x12\x1a\n\x12has_remote_writers\x18\x05 \x01(\x08\x42\x08\n\x06\x61\x63tion\"\x8d\x01\n\x0f\x42\x61\x63kupCopyState\x12\x12\n\nis_unknown\x18\x01 \x01(\x08\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\x12\x15\n\rmissing_bytes\x18\x03 \x01(\x03\x12\x14\n\x0cplaceholders\x18\x04 \x01(\x03\x12\x12\n\ndisk_bytes\x18\x05 \x01(\x03\x12\x14\n\x0cpass_seconds\x18\x06 \x01(\x01\"P\n\nVolumeCopy\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x63opy\x18\x02 \x01(\t\x12\x12\n\ngeneration\x18\x03 \x01(\x03\x12\x12\n\nchanged_at\x18\x04 \x01(\x01\"L\n\x11\x45victionThreshold\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x15\n\rfree_fraction\x18\x03 \x01(\x01\"\x95\x01\n\tRunRestic\x12\x0c\n\x04\x61rgs\x18\x01 \x03(\t\x12\r\n\x05grant\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x13\n\x0bkeeps_cache\x18\x04 \x01(\x08\x12\x16\n\x0erequired_bytes\x18\x05 \x01(\x03\x12\x16\n\x0emax_file_bytes\x18\x32 \x01(\x03\x12\x14\n\x0cskip_damaged\x18\x33 \x01(\x08\"/\n\nFreezePods\x12\x0c\n\x04uids\x18\x01 \x03(\t\x12\x13\n\x0bmax_seconds\x18\x02 \x01(\x05\"Q\n\x0f\x45xecInContainer\x12\x14\n\x0c\x63ontainer_id\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x17\n\x0ftimeout_seconds\x18\x03 \x01(\x03\"A\n\x11KubernetesRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\t\"\xb1\x02\n\x0cVolumeResult\x12\x0c\n\x04\x63ode\x18\x03 \x01(\x05\x12\x0e\n\x06output\x18\x04 \x01(\t\x12\x0e\n\x06\x65xists\x18\x05 \x01(\x08\x12\x12\n\ngeneration\x18\x06 \x01(\x03\x12\x37\n\x0b\x62\x61\x63kup_copy\x18\x07 \x01(\x0b\x32\".fairlead.agent.v1.BackupCopyState\x12-\n\x06\x63opies\x18\x08 \x03(\x0b\x32\x1d.fairlead.agent.v1.VolumeCopy\x12\x19\n\x0cusable_bytes\x18\x14 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\ncopy_bytes\x18\x15 \x01(\x03\x12\x12\n\nlost_files\x18\x32 \x03(\t\x12\x17\n\x0flost_file_count\x18\x33 \x01(\x03\x42\x0f\n\r_usable_bytesJ\x04\x08\x01\x10\x02J\x04\x08\x02\x10\x03\"6\n\x17TunnelRepositoryRequest\x12\r\n\x05grant\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"(\n\x18TunnelRepositoryResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"g\n\x0eMeasureVolumes\x12\r\n\x05roots\x18\x01 \x03(\t\x12\x13\n\x0bshared_root\x18\x02 \x01(\t\x12\x31\n\x0bsize_limits\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.SizeLimit\"3\n\tSizeLimit\x12\x11\n\tdirectory\x18\x01 \x01(\t\x12\x13\n\x0blimit_bytes\x18\x02 \x01(\x03\"c\n\x0fMeasuredVolumes\x12\x39\n\x0b\x64irectories\x18\x01 \x03(\x0b\x32$.fairlead.agent.v1.MeasuredDirectory\x12\x15\n\ris_incomplete\x18\x02 \x01(\x08\"\x8f\x01\n\x11MeasuredDirectory\x12\x0c\n\x04root\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nused_bytes\x18\x03 \x01(\x03\x12\r\n\x05\x66iles\x18\x04 \x01(\x03\x12\x12\n\nis_partial\x18\x05 \x01(\x08\x12\x13\n\x0b\x61ge_seconds\x18\x06 \x01(\x01\x12\x12\n\nis_limited\x18\x07 \x01(\x08\x32\x8a\x01\n\x17VolumeRepositoryService\x12o\n\x10TunnelRepository\x12*.fairlead.agent.v1.TunnelRepositoryRequest\x1a+.fairlead.agent.v1.TunnelRepositoryResponse(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,37 +32,37 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.volumes_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_VOLUMECOMMAND']._serialized_start=55
-  _globals['_VOLUMECOMMAND']._serialized_end=629
-  _globals['_BACKUPCOPYSTEP']._serialized_start=632
-  _globals['_BACKUPCOPYSTEP']._serialized_end=767
-  _globals['_BACKUPCOPYSTATE']._serialized_start=770
-  _globals['_BACKUPCOPYSTATE']._serialized_end=911
-  _globals['_VOLUMECOPY']._serialized_start=913
-  _globals['_VOLUMECOPY']._serialized_end=993
-  _globals['_EVICTIONTHRESHOLD']._serialized_start=995
-  _globals['_EVICTIONTHRESHOLD']._serialized_end=1071
-  _globals['_RUNRESTIC']._serialized_start=1074
-  _globals['_RUNRESTIC']._serialized_end=1223
-  _globals['_FREEZEPODS']._serialized_start=1225
-  _globals['_FREEZEPODS']._serialized_end=1272
-  _globals['_EXECINCONTAINER']._serialized_start=1274
-  _globals['_EXECINCONTAINER']._serialized_end=1355
-  _globals['_KUBERNETESREQUEST']._serialized_start=1357
-  _globals['_KUBERNETESREQUEST']._serialized_end=1422
-  _globals['_VOLUMERESULT']._serialized_start=1425
-  _globals['_VOLUMERESULT']._serialized_end=1730
-  _globals['_TUNNELREPOSITORYREQUEST']._serialized_start=1732
-  _globals['_TUNNELREPOSITORYREQUEST']._serialized_end=1786
-  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_start=1788
-  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_end=1828
-  _globals['_MEASUREVOLUMES']._serialized_start=1830
-  _globals['_MEASUREVOLUMES']._serialized_end=1933
-  _globals['_SIZELIMIT']._serialized_start=1935
-  _globals['_SIZELIMIT']._serialized_end=1986
-  _globals['_MEASUREDVOLUMES']._serialized_start=1988
-  _globals['_MEASUREDVOLUMES']._serialized_end=2087
-  _globals['_MEASUREDDIRECTORY']._serialized_start=2090
-  _globals['_MEASUREDDIRECTORY']._serialized_end=2233
-  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_start=2236
-  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_end=2374
+  _globals['_VOLUMECOMMAND']._serialized_end=653
+  _globals['_BACKUPCOPYSTEP']._serialized_start=656
+  _globals['_BACKUPCOPYSTEP']._serialized_end=791
+  _globals['_BACKUPCOPYSTATE']._serialized_start=794
+  _globals['_BACKUPCOPYSTATE']._serialized_end=935
+  _globals['_VOLUMECOPY']._serialized_start=937
+  _globals['_VOLUMECOPY']._serialized_end=1017
+  _globals['_EVICTIONTHRESHOLD']._serialized_start=1019
+  _globals['_EVICTIONTHRESHOLD']._serialized_end=1095
+  _globals['_RUNRESTIC']._serialized_start=1098
+  _globals['_RUNRESTIC']._serialized_end=1247
+  _globals['_FREEZEPODS']._serialized_start=1249
+  _globals['_FREEZEPODS']._serialized_end=1296
+  _globals['_EXECINCONTAINER']._serialized_start=1298
+  _globals['_EXECINCONTAINER']._serialized_end=1379
+  _globals['_KUBERNETESREQUEST']._serialized_start=1381
+  _globals['_KUBERNETESREQUEST']._serialized_end=1446
+  _globals['_VOLUMERESULT']._serialized_start=1449
+  _globals['_VOLUMERESULT']._serialized_end=1754
+  _globals['_TUNNELREPOSITORYREQUEST']._serialized_start=1756
+  _globals['_TUNNELREPOSITORYREQUEST']._serialized_end=1810
+  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_start=1812
+  _globals['_TUNNELREPOSITORYRESPONSE']._serialized_end=1852
+  _globals['_MEASUREVOLUMES']._serialized_start=1854
+  _globals['_MEASUREVOLUMES']._serialized_end=1957
+  _globals['_SIZELIMIT']._serialized_start=1959
+  _globals['_SIZELIMIT']._serialized_end=2010
+  _globals['_MEASUREDVOLUMES']._serialized_start=2012
+  _globals['_MEASUREDVOLUMES']._serialized_end=2111
+  _globals['_MEASUREDDIRECTORY']._serialized_start=2114
+  _globals['_MEASUREDDIRECTORY']._serialized_end=2257
+  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_start=2260
+  _globals['_VOLUMEREPOSITORYSERVICE']._serialized_end=2398
 # @@protoc_insertion_point(module_scope)

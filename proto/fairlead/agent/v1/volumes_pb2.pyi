@@ -41,6 +41,7 @@ class VolumeCommand(_message.Message):
     BACKUP_COPY_FIELD_NUMBER: _builtins.int
     LIST_COPIES_FIELD_NUMBER: _builtins.int
     COMPUTE_DIGEST_FIELD_NUMBER: _builtins.int
+    CREATE_EMPTY_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """The host path of the volume's directory. Its name must have the form `pvc-UID_NAMESPACE_CLAIM`."""
     is_shared: _builtins.bool
@@ -63,6 +64,8 @@ class VolumeCommand(_message.Message):
     """Lists all volumes' directories and copies. For this step, `path` is the directory of a storage add-on."""
     compute_digest: _builtins.bool
     """Returns a digest of the names, types, sizes, owners, permissions, links and extended attributes as `output`."""
+    create_empty: _builtins.bool
+    """Creates the copy as an empty directory. An agent before version 0.5.0 only reports whether the copy exists."""
     @_builtins.property
     def eviction_thresholds(self) -> _containers.RepeatedCompositeFieldContainer[Global___EvictionThreshold]:
         """The thresholds of the node's kubelet. A step that writes data stops before it reaches them."""
@@ -107,12 +110,13 @@ class VolumeCommand(_message.Message):
         backup_copy: Global___BackupCopyStep | None = ...,
         list_copies: _builtins.bool = ...,
         compute_digest: _builtins.bool = ...,
+        create_empty: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_copy", b"backup_copy", "compute_digest", b"compute_digest", "discard", b"discard", "freeze", b"freeze", "list_copies", b"list_copies", "measure_space", b"measure_space", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_copy", b"backup_copy", "compute_digest", b"compute_digest", "create_empty", b"create_empty", "discard", b"discard", "freeze", b"freeze", "list_copies", b"list_copies", "measure_space", b"measure_space", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_copy", b"backup_copy", "compute_digest", b"compute_digest", "copy", b"copy", "discard", b"discard", "eviction_thresholds", b"eviction_thresholds", "freeze", b"freeze", "generation", b"generation", "image", b"image", "is_shared", b"is_shared", "list_copies", b"list_copies", "measure_space", b"measure_space", "path", b"path", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_copy", b"backup_copy", "compute_digest", b"compute_digest", "copy", b"copy", "create_empty", b"create_empty", "discard", b"discard", "eviction_thresholds", b"eviction_thresholds", "freeze", b"freeze", "generation", b"generation", "image", b"image", "is_shared", b"is_shared", "list_copies", b"list_copies", "measure_space", b"measure_space", "path", b"path", "rename_to", b"rename_to", "request", b"request", "run_hook", b"run_hook", "run_restic", b"run_restic", "step", b"step", "thaw", b"thaw"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_step: _TypeAlias = _typing.Literal["run_restic", "rename_to", "discard", "measure_space", "freeze", "thaw", "run_hook", "request", "backup_copy", "list_copies", "compute_digest"]  # noqa: Y015
+    _WhichOneofReturnType_step: _TypeAlias = _typing.Literal["run_restic", "rename_to", "discard", "measure_space", "freeze", "thaw", "run_hook", "request", "backup_copy", "list_copies", "compute_digest", "create_empty"]  # noqa: Y015
     _WhichOneofArgType_step: _TypeAlias = _typing.Literal["step", b"step"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_step) -> _WhichOneofReturnType_step | None: ...
 

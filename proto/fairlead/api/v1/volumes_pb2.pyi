@@ -712,6 +712,7 @@ class RestoreMissingVolumesRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
     IGNORE_UNREACHABLE_FIELD_NUMBER: _builtins.int
+    EMPTY_CLAIMS_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Required. The resource name of the cluster, in the format `clusters/NAME`."""
     validate_only: _builtins.bool
@@ -720,6 +721,10 @@ class RestoreMissingVolumesRequest(_message.Message):
     """The `token` of a preview. If set, the request fails if its volumes, backups or nodes differ from that preview."""
     ignore_unreachable: _builtins.bool
     """If true, continues even if an unreachable node may have newer contents."""
+    @_builtins.property
+    def empty_claims(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The PVCs, as `NAMESPACE/NAME`, that receive an empty volume if no node and no backup has their contents."""
+
     def __init__(
         self,
         *,
@@ -727,10 +732,11 @@ class RestoreMissingVolumesRequest(_message.Message):
         validate_only: _builtins.bool = ...,
         preview_token: _builtins.str = ...,
         ignore_unreachable: _builtins.bool = ...,
+        empty_claims: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "ignore_unreachable", b"ignore_unreachable", "preview_token", b"preview_token", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "empty_claims", b"empty_claims", "ignore_unreachable", b"ignore_unreachable", "preview_token", b"preview_token", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
