@@ -259,6 +259,13 @@ class VolumePlanner:
             try:
                 await self.access.request("POST", f"{path.rpartition('/')[0]}?dryRun=All", manifest)
             except Refused as error:  # by admission control, such as the namespace's ResourceQuota
+                if f'namespaces "{volume.namespace}" not found' in error.message:
+                    raise ClaimRefused(
+                        f"Cannot restore volume {claim}: namespace {volume.namespace} does not exist.",
+                        f"Run `kubectl create namespace {volume.namespace}`, and restore the volume before you "
+                        "reinstall the application. Otherwise, the application starts with an empty volume.",
+                        error.reason,
+                    ) from None
                 raise ClaimRefused(error.message, error.next_step, error.reason) from None
             return volume
         if (

@@ -8,7 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_testing.controller.volume_world import BACKUP, DATA, World
+from fairlead_controller.volumes import requests
+from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_testing.controller.volume_world import BACKUP, DATA, World, resolve
+from fairlead_wire.errors import Refused
 
 
 @pytest.mark.parametrize(
@@ -51,3 +54,11 @@ def test_empty_volume_never_replaces_a_backup(beside, monkeypatch, tmp_path, fai
     assert fairlead("volume", "restore", "--missing", "--empty", "shop/typo", "-y").code == 1
     assert fairlead("volume", "restore", "--missing", "--empty", DATA.claim, "-y").code == 0
     assert [item.backup for item in world.list_operations()] == [BACKUP]
+
+
+def test_restore_into_a_deleted_namespace_names_the_next_step(beside, monkeypatch, tmp_path, fairlead):
+    World(beside, monkeypatch, tmp_path).volumes = []
+    rejection = Refused('Kubernetes rejected the request: namespaces "shop" not found.')
+    monkeypatch.setattr(ClusterAccess, "request", lambda _, verb, *__: resolve(rejection if verb == "POST" else {}))
+    monkeypatch.setattr(requests, "derive_volume", lambda *_: replace(DATA, manifest='{"spec": {}}'))
+    fairlead("volume", "restore", DATA.claim, "-y").expect_error("`kubectl create namespace shop`")

@@ -172,6 +172,11 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             messages.build_operation(item) for item in planner.inventory.operations if item.changes_volume
         )
         change.notes.extend(describe_unused_backups(planner))
+        if messages.bucket is None and (skipped or empty_claims):
+            change.notes.append(
+                "The fleet has no S3 storage, so only the nodes were searched. If a bucket has backups, run "
+                "`fairlead backup set-s3` first."
+            )
         return volumes_pb2.RestoreMissingVolumesResponse(change=change)
 
     async def MoveVolume(self, request: volumes_pb2.MoveVolumeRequest, context: Any) -> volumes_pb2.MoveVolumeResponse:
