@@ -1,75 +1,27 @@
-"""Builds, reads and merges kubeconfig files.
+"""Reads and merges kubeconfig files.
 
 The fields are those of client-go's clientcmd/api/v1.
 """
 
 from __future__ import annotations
 
-import base64
 import os
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any
 
 import yaml
 
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.kubernetes.kubeconfigs import Kubeconfig as Kubeconfig
+from fairlead_wire.kubernetes.kubeconfigs import assemble_kubeconfig as assemble_kubeconfig
+from fairlead_wire.kubernetes.kubeconfigs import build_kubeconfig as build_kubeconfig
+from fairlead_wire.kubernetes.kubeconfigs import build_node_context_name as build_node_context_name
+from fairlead_wire.kubernetes.kubeconfigs import dump_kubeconfig as dump_kubeconfig
 from fairlead_wire.util.config_paths import get_home
 from fairlead_wire.util.text_files import read_text
 
-Kubeconfig = dict[str, Any]
 SECTIONS = ("clusters", "users", "contexts")
-
-
-def build_kubeconfig(
-    cluster: str,
-    server: str,
-    ca_certificate: bytes,
-    certificate: bytes,
-    key: bytes,
-    control_planes: Mapping[str, str] = MappingProxyType({}),
-    namespace: str = "",
-) -> Kubeconfig:
-    """Build a static kubeconfig that embeds `ca_certificate`, `certificate` and `key`, which are PEM data."""
-    trust = {"certificate-authority-data": _encode_base64(ca_certificate)}
-    user = {"client-certificate-data": _encode_base64(certificate), "client-key-data": _encode_base64(key)}
-    return assemble_kubeconfig(cluster, server, trust, user, control_planes, namespace)
-
-
-def assemble_kubeconfig(
-    cluster: str,
-    server: str,
-    trust: Mapping[str, str],
-    user: Mapping[str, Any],
-    control_planes: Mapping[str, str],
-    namespace: str,
-) -> Kubeconfig:
-    """Build a kubeconfig with a current context for the cluster and one more context per control plane node.
-
-    `trust` has the field that specifies the CA. `control_planes` maps node names to URLs.
-    """
-    name = f"fairlead-{cluster}"
-    servers = {name: server} | {build_node_context_name(name, node): url for node, url in control_planes.items()}
-    namespace_field = {"namespace": namespace} if namespace else {}
-    return {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [
-            {"name": context_name, "cluster": {"server": url, **trust}} for context_name, url in servers.items()
-        ],
-        "users": [{"name": name, "user": user}],
-        "contexts": [
-            {"name": context_name, "context": {"cluster": context_name, "user": name, **namespace_field}}
-            for context_name in servers
-        ],
-        "current-context": name,
-    }
-
-
-def build_node_context_name(context: str, node: str) -> str:
-    """Return the name of the kubeconfig context that uses the API server of one control plane node."""
-    return f"{context}@{node}"
 
 
 def get_servers(config: Kubeconfig) -> dict[str, dict[str, Any]]:
@@ -167,13 +119,3 @@ def get_default_path(environment: Mapping[str, str] = os.environ) -> Path:
     """Return the file that kubectl would write to: the first one in KUBECONFIG, or else ~/.kube/config."""
     paths = [part for part in environment.get("KUBECONFIG", "").split(os.pathsep) if part]
     return Path(paths[0]) if paths else get_home() / ".kube" / "config"
-
-
-def dump_kubeconfig(content: Kubeconfig) -> str:
-    """Serialize a kubeconfig as YAML."""
-    return yaml.safe_dump(content, sort_keys=False)
-
-
-def _encode_base64(pem: bytes) -> str:
-    """Encode a PEM certificate or key as base64 text for a kubeconfig."""
-    return base64.b64encode(pem).decode()

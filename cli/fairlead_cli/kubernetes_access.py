@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fairlead.api.v1.kubeconfigs_pb2 import KubernetesAccess
+from fairlead_wire.kubernetes.kubeconfigs import format_access_label
 
 
 @dataclass(frozen=True)
@@ -29,6 +30,4 @@ class AccessRequest:
 
     def format_label(self) -> str:
         """Return the part of a kubeconfig context name that distinguishes this access, such as "lab/shop/alice"."""
-        groups = "".join(f"+{group}" for group in self.groups)
-        limit = "+read-only" if self.read_only else groups
-        return "/".join(filter(None, (self.cluster + limit, self.tenant, self.user)))
+        return format_access_label(self.cluster, self.to_message())

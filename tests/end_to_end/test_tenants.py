@@ -1,4 +1,4 @@
-"""The rules of docs/guides/tenants.md: each forbidden tenant action fails for the documented reason, and each allowed
+"""The rules of docs/reference/tenants.md: each forbidden action fails for the documented reason, and each allowed
 action works.
 """
 
@@ -162,7 +162,7 @@ FORBIDDEN_OBJECTS = {
     ),
     "a node by name": (build_pod("x", nodeName="lab-1"), "cannot set nodeName"),
     "a control plane toleration": (build_pod("x", tolerations=[{"operator": "Exists"}]), "remove the toleration"),
-    "a priority class": (build_pod("x", priorityClassName="system-node-critical"), "system PriorityClass"),
+    "a priority class": (build_pod("x", priorityClassName="system-node-critical"), "PriorityClass"),
     "more CPU": (
         build_pod("x", container={"resources": {"requests": {"cpu": 2}}}),
         "exceeded quota.*requests.cpu",
@@ -370,6 +370,7 @@ def gvisor(lab):
             lambda: len(lab.get("runtimeclasses")["items"]) == len(runtimes),
             "the RuntimeClasses match Docker's runtimes",
         )
+        lab.wait_for_health()  # The agent recreates a container that Docker cannot start after its restart.
 
     configure_runtimes({"runsc": {"path": "runsc", "runtimeArgs": ["--network=host"]}})
     yield

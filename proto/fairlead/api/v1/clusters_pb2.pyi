@@ -617,9 +617,31 @@ class ClusterSource(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ChartsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___ChartSource: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___ChartSource | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SPEC_YAML_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
     FILE_NAME_FIELD_NUMBER: _builtins.int
+    CHARTS_FIELD_NUMBER: _builtins.int
     spec_yaml: _builtins.str
     """The cluster spec, in YAML."""
     file_name: _builtins.str
@@ -628,8 +650,14 @@ class ClusterSource(_message.Message):
     def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The contents of the DNS zone files and manifests that the spec references, keyed by the path in the spec. A file in
         a referenced directory has the key `DIRECTORY/FILE`. A rendered Helm chart has the key `helm:NAMESPACE/NAME`.
-        An entry of `spec.charts` has the key `chart:NAMESPACE/NAME`. Its content is a JSON object with `archive`, the
-        chart's .tgz file in Base64, and `values`, a list with the text of each values file.
+        Instead of in `charts`, an entry of `spec.charts` can be sent with the key `chart:NAMESPACE/NAME`. Its content is a
+        JSON object with `archive`, the chart's .tgz file in Base64, and `values`, a list with the text of each values file.
+        """
+
+    @_builtins.property
+    def charts(self) -> _containers.MessageMap[_builtins.str, Global___ChartSource]:
+        """The chart of each entry of `spec.charts`, keyed by the entry's `NAMESPACE/NAME`, such as `default/shop`. Requires
+        version 0.5.0 or later.
         """
 
     def __init__(
@@ -638,14 +666,43 @@ class ClusterSource(_message.Message):
         spec_yaml: _builtins.str = ...,
         files: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         file_name: _builtins.str = ...,
+        charts: _abc.Mapping[_builtins.str, Global___ChartSource] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["file_name", b"file_name", "files", b"files", "spec_yaml", b"spec_yaml"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["charts", b"charts", "file_name", b"file_name", "files", b"files", "spec_yaml", b"spec_yaml"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterSource: _TypeAlias = ClusterSource  # noqa: Y015
+
+@_typing.final
+class ChartSource(_message.Message):
+    """A Helm chart and its values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ARCHIVE_FIELD_NUMBER: _builtins.int
+    VALUES_YAML_FIELD_NUMBER: _builtins.int
+    archive: _builtins.bytes
+    """The chart's .tgz file, from `helm package` or `helm pull`."""
+    @_builtins.property
+    def values_yaml(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The text of each file in the entry's `valuesFiles`, in the same order."""
+
+    def __init__(
+        self,
+        *,
+        archive: _builtins.bytes = ...,
+        values_yaml: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "values_yaml", b"values_yaml"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChartSource: _TypeAlias = ChartSource  # noqa: Y015
 
 @_typing.final
 class ValidateClusterRequest(_message.Message):
@@ -847,6 +904,7 @@ class PlanClusterResponse(_message.Message):
     RELEASES_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     KUBERNETES_VERSION_FIELD_NUMBER: _builtins.int
+    SPEC_CHANGES_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     base_revision: _builtins.int
@@ -897,6 +955,10 @@ class PlanClusterResponse(_message.Message):
     def images(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The references of the images that the planned revision needs, by name, such as `etcd`."""
 
+    @_builtins.property
+    def spec_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SpecChange]:
+        """The differences from the current revision. For a new cluster, the fields that the spec sets."""
+
     def __init__(
         self,
         *,
@@ -915,14 +977,51 @@ class PlanClusterResponse(_message.Message):
         releases: _abc.Iterable[Global___ReleasePlan] | None = ...,
         images: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         kubernetes_version: _builtins.str = ...,
+        spec_changes: _abc.Iterable[Global___SpecChange] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "images", b"images", "impacts", b"impacts", "kubernetes_version", b"kubernetes_version", "moves", b"moves", "notes", b"notes", "pin", b"pin", "releases", b"releases", "unchanged", b"unchanged", "upgrade", b"upgrade", "waves", b"waves"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "cluster", b"cluster", "data_deletions", b"data_deletions", "findings", b"findings", "image_changes", b"image_changes", "images", b"images", "impacts", b"impacts", "kubernetes_version", b"kubernetes_version", "moves", b"moves", "notes", b"notes", "pin", b"pin", "releases", b"releases", "spec_changes", b"spec_changes", "unchanged", b"unchanged", "upgrade", b"upgrade", "waves", b"waves"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PlanClusterResponse: _TypeAlias = PlanClusterResponse  # noqa: Y015
+
+@_typing.final
+class SpecChange(_message.Message):
+    """A changed field of the spec, or a changed file that the spec refers to."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    ACTION_FIELD_NUMBER: _builtins.int
+    OLD_VALUE_FIELD_NUMBER: _builtins.int
+    NEW_VALUE_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """The path of a field, such as `spec.tenants.shop.memory`, or of a file. `[]` stands for an entry of a list. The path
+    is `images` for new image builds, and `defaults` for the defaults of a newer version of Fairlead.
+    """
+    action: _builtins.str
+    """`add`, `change` or `remove`."""
+    old_value: _builtins.str
+    """The previous value, for display. Secrets are hidden, and long values are shortened. Empty if unset, and for files."""
+    new_value: _builtins.str
+    """The new value, in the same form."""
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        action: _builtins.str = ...,
+        old_value: _builtins.str = ...,
+        new_value: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "new_value", b"new_value", "old_value", b"old_value", "path", b"path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SpecChange: _TypeAlias = SpecChange  # noqa: Y015
 
 @_typing.final
 class ReleasePlan(_message.Message):
@@ -1140,8 +1239,8 @@ class Impact(_message.Message):
     `workload-rejected`, `object-rejected`, `quota-exceeded`, `access-remains`, `several-default-classes`,
     `data-deleted`, `object-kept`, `data-stranded`, `pod-stranded`, `pods-evicted`, `backup-schedule-changed`,
     `certificates-changed`, `crd-fields-lost`, `values-replaced`, `release-conflict`, `protection-removed`,
-    `ingress-collision`, `ingress-routing-changed`, `reboot-window-changed` or `reboot-outage`. The kind is `unknown`
-    if the cluster could not be queried. Later versions can add kinds.
+    `ingress-collision`, `ingress-routing-changed`, `reboot-window-changed`, `reboot-outage`, `object-deleted` or
+    `tenant-deleted`. The kind is `unknown` if the cluster could not be queried. Later versions can add kinds.
     """
     subject: _builtins.str
     """The affected object, such as `service/shop/web`. Empty if `kind` is `unknown`."""
@@ -1489,10 +1588,11 @@ class IssueKubeconfigRequest(_message.Message):
     TTL_SECONDS_FIELD_NUMBER: _builtins.int
     EMERGENCY_FIELD_NUMBER: _builtins.int
     REPLACED_SERIAL_FIELD_NUMBER: _builtins.int
+    GENERATE_KEY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     csr: _builtins.bytes
-    """A DER-encoded PKCS #10 certificate signing request (CSR). The private key stays with the caller."""
+    """A PKCS #10 certificate signing request (CSR), in PEM or DER format. The private key stays with the caller."""
     tenant: _builtins.str
     """The tenant to whose namespace the certificate is limited. If empty, the certificate is issued in the caller's name
     and grants full access to the cluster.
@@ -1505,6 +1605,10 @@ class IssueKubeconfigRequest(_message.Message):
     """Whether this is an emergency kubeconfig, which the CLI renews. It does not end the expiry warning of other kubeconfigs."""
     replaced_serial: _builtins.str
     """With `emergency`, the serial number of the caller's previous emergency kubeconfig, in hexadecimal."""
+    generate_key: _builtins.bool
+    """Whether the controller generates the private key, so that `kubeconfig` in the response is complete. The controller
+    does not store the key. Set either this field or `csr`.
+    """
     def __init__(
         self,
         *,
@@ -1515,10 +1619,11 @@ class IssueKubeconfigRequest(_message.Message):
         ttl_seconds: _builtins.int = ...,
         emergency: _builtins.bool = ...,
         replaced_serial: _builtins.str = ...,
+        generate_key: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "emergency", b"emergency", "name", b"name", "replaced_serial", b"replaced_serial", "tenant", b"tenant", "ttl_seconds", b"ttl_seconds", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["csr", b"csr", "emergency", b"emergency", "generate_key", b"generate_key", "name", b"name", "replaced_serial", b"replaced_serial", "tenant", b"tenant", "ttl_seconds", b"ttl_seconds", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1562,6 +1667,7 @@ class IssueKubeconfigResponse(_message.Message):
     EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     CONTROL_PLANES_FIELD_NUMBER: _builtins.int
     TTL_SECONDS_FIELD_NUMBER: _builtins.int
+    KUBECONFIG_FIELD_NUMBER: _builtins.int
     server: _builtins.str
     """The HTTPS URL of the API server. If the cluster has no shared endpoint, such as a virtual IP, this is the URL of a
     control plane node that was healthy at the time of the call.
@@ -1573,6 +1679,10 @@ class IssueKubeconfigResponse(_message.Message):
     ttl_seconds: _builtins.int
     """The lifetime of the issued certificate, in seconds. Older controllers return 0. They also ignore `tenant` and grant
     full access.
+    """
+    kubeconfig: _builtins.str
+    """The kubeconfig file, in YAML. With `generate_key`, it contains the private key. With `csr`, add your key as
+    `client-key-data`. Empty before version 0.5.0.
     """
     @_builtins.property
     def expire_time(self) -> _timestamp_pb2.Timestamp:
@@ -1593,10 +1703,11 @@ class IssueKubeconfigResponse(_message.Message):
         expire_time: _timestamp_pb2.Timestamp | None = ...,
         control_planes: _abc.Iterable[Global___WayIn] | None = ...,
         ttl_seconds: _builtins.int = ...,
+        kubeconfig: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "control_planes", b"control_planes", "expire_time", b"expire_time", "server", b"server", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "control_planes", b"control_planes", "expire_time", b"expire_time", "kubeconfig", b"kubeconfig", "server", b"server", "ttl_seconds", b"ttl_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1742,7 +1853,7 @@ class Revision(_message.Message):
     @_builtins.property
     def changes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The spec fields (as paths) and files that differ from the previous revision, and `images` if the revision pins
-        different image builds. Empty if the previous revision has expired.
+        different image builds, and `defaults` if the built-in defaults differ. Empty if the previous revision has expired.
         """
 
     @_builtins.property
