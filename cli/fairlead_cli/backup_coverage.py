@@ -91,6 +91,12 @@ def select_backup_concerns(concerns: Sequence[concerns_pb2.Concern]) -> list[con
     return [concern for concern in concerns if concern.code.startswith(_CONCERN_PREFIXES)]
 
 
+def omit_listed_gaps(concerns: Sequence[concerns_pb2.Concern], items: Sequence[Coverage]) -> list[concerns_pb2.Concern]:
+    """Return the concerns that do not repeat a gap."""
+    listed = {(item.cluster, gap.code) for item in items for gap in item.gaps}
+    return [concern for concern in concerns if (get_short_name(concern.cluster), concern.code) not in listed]
+
+
 def find_off_site(cluster: clusters_pb2.Cluster, kind: str) -> OffSiteBackup | None:
     """Return the controller's summary of one kind of data, if it reports one."""
     return next((item for item in cluster.off_site_backups if item.kind == kind), None)
@@ -131,7 +137,7 @@ def _assess_controller(facts: BackupFacts) -> Coverage:
     locations = [place for place, time in copies.items() if time.seconds and time.seconds == newest.seconds]
     gaps = [*_list_storage_gaps(facts)]
     if settings.HasField("s3") and not settings.latest_backup.url:
-        gaps.append(_build_upload_gap(facts, "controller-not-off-site", "No backup of the controller is in S3 yet."))
+        gaps.append(_build_upload_gap(facts, "controller-not-off-site", "No controller backup was found in S3."))
     off_site = _build_off_site(facts, "controller", True, settings.latest_backup.create_time)
     return Coverage("controller", "", newest, locations, off_site=off_site, gaps=gaps)
 
@@ -197,6 +203,8 @@ def _assess_volumes(facts: BackupFacts, cluster: clusters_pb2.Cluster) -> Covera
     time = volumes.backup_time
     if not volumes.HasField("backup_time"):
         return Coverage("volumes", name, time, off_site=volumes, gaps=[*gaps, *omitted])
+    if volumes.backed_up_items < volumes.total_items:
+        return Coverage("volumes", name, time, ["s3"], False, off_site=volumes, gaps=[*gaps, *omitted])
     return Coverage("volumes", name, time, ["s3"], True, time, volumes, [*gaps, *omitted])
 
 

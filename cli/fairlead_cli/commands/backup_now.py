@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from functools import partial
+from typing import NamedTuple
 
 import typer
 
@@ -18,7 +19,7 @@ from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
 from fairlead_cli.backup_coverage import S3_OPTIONS, may_have_volumes
 from fairlead_cli.client import Client
 from fairlead_cli.commands.volume_changes import check_change, follow_operations, send_request
-from fairlead_cli.framework.operation import OperationRun, handle_interrupt
+from fairlead_cli.framework.operation import EXIT_INTERRUPTED, OperationRun
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_document
 from fairlead_cli.framework.prompts import confirm_on_terminal
@@ -46,8 +47,17 @@ class State(StrEnum):
 
 
 _MARKS = {State.SUCCEEDED: "✓", State.FAILED: "✗", State.NOT_COVERED: "-", State.PLANNED: "+"}
-Action = Callable[[], tuple[str, Sequence[str]]]
-"""Creates a backup, and returns the `message` and the `backups` of its part."""
+
+
+class Outcome(NamedTuple):
+    """The fields of a `Part` that its action determines."""
+
+    message: str
+    backups: Sequence[str]
+    state: State = State.SUCCEEDED
+
+
+Action = Callable[[], Outcome]
 
 
 @dataclass(frozen=True)
@@ -85,10 +95,16 @@ def back_up_now(
     if settings.HasField("s3") and any(map(may_have_volumes, clusters)):
         confirm_on_terminal("Pods that write to a volume are frozen briefly. Back up everything now?", yes)
     parts = []
-    with handle_interrupt(f"{run.program} backup", note="The remaining backups were not started."):
+    try:
         for part, action in plan:
             parts.append(_attempt(part, action) if action else part)
             run.write(_format_part(parts[-1]))
+    except KeyboardInterrupt:
+        print_err(
+            "\nInterrupted. A backup that has started continues in the background, and the others were not started. "
+            f"To back up everything, run `{run.program} backup now` again."
+        )
+        raise typer.Exit(EXIT_INTERRUPTED) from None
     print_document(output, _convert_parts(settings, parts))
     if not settings.HasField("s3"):
         print_err(
@@ -141,21 +157,21 @@ def _attempt(part: Part, action: Action) -> Part:
     """Run a planned part, and return its result."""
     print_err(f"  {_format_title(part)}: backing up.")
     try:
-        message, backups = action()
+        outcome = action()
     except FairleadError as error:
         words = (error.message, *map(str, error.problems), error.next_step)
         return replace(part, state=State.FAILED, message=" ".join(filter(None, words)))
-    return replace(part, state=State.SUCCEEDED, message=message, backups=backups)
+    return replace(part, state=outcome.state, message=outcome.message, backups=outcome.backups)
 
 
-def _create_snapshot(run: OperationRun, cluster: str, has_s3: bool) -> tuple[str, Sequence[str]]:
+def _create_snapshot(run: OperationRun, cluster: str, has_s3: bool) -> Outcome:
     request = snapshots_pb2.CreateSnapshotRequest(cluster=f"clusters/{cluster}")
     response = run.call(lambda client: client.snapshots.CreateSnapshot, request, SNAPSHOT_CALL_SECONDS)
     for warning in response.warnings:
         print_err(f"Warning: {warning}")
     snapshot = _wait_for_upload(run, response.snapshot) if has_s3 else response.snapshot
     name = get_short_name(snapshot.name)
-    return f"Snapshot {name} is stored {format_places(snapshot.copies) or 'on a node'}.", [name]
+    return Outcome(f"Snapshot {name} is stored {format_places(snapshot.copies) or 'on a node'}.", [name])
 
 
 def _wait_for_upload(run: OperationRun, snapshot: snapshots_pb2.Snapshot) -> snapshots_pb2.Snapshot:
@@ -183,7 +199,7 @@ def _is_in_s3(snapshot: snapshots_pb2.Snapshot) -> bool:
     return any(copy.location == "s3" for copy in snapshot.copies)
 
 
-def _back_up_volumes(run: OperationRun, cluster: str) -> tuple[str, Sequence[str]]:
+def _back_up_volumes(run: OperationRun, cluster: str) -> Outcome:
     request = volumes_pb2.BackUpVolumesRequest(cluster=f"clusters/{cluster}", all_volumes=True)
     change = send_request(run, request).change
     for warning in change.warnings:
@@ -191,17 +207,19 @@ def _back_up_volumes(run: OperationRun, cluster: str) -> tuple[str, Sequence[str
     operations = follow_operations(run, cluster, change.operations)
     check_change(volumes_pb2.VolumeChange(operations=operations, skipped=change.skipped), "")
     claims = [item.claim for item in operations]
-    lines = [f"{len(claims)} backed up to S3 and verified." if claims else "None to back up."]
+    if not (claims or change.skipped or change.notes):
+        return Outcome("The cluster has no volumes.", [])
+    lines = [f"{len(claims)} backed up to S3 and verified." if claims else "No volume was backed up."]
     if change.skipped:
         lines.append(f"Excluded: {', '.join(item.claim for item in change.skipped)}.")
-    return " ".join((*lines, *change.notes)), claims
+    return Outcome(" ".join((*lines, *change.notes)), claims, State.SUCCEEDED if claims else State.NOT_COVERED)
 
 
-def _back_up_controller(run: OperationRun) -> tuple[str, Sequence[str]]:
+def _back_up_controller(run: OperationRun) -> Outcome:
     request = backups_pb2.CreateControllerBackupRequest()
     backup = run.call(lambda client: client.backups.CreateControllerBackup, request, CREATE_TIMEOUT_SECONDS).backup
     content = "The database and the pushed images are" if backup.has_images else "The database is"
-    return f"{content} stored in {backup.url}.", [backup.url]
+    return Outcome(f"{content} stored in {backup.url}.", [backup.url])
 
 
 def _format_title(part: Part) -> str:

@@ -18,6 +18,7 @@ from fairlead_cli.backup_coverage import (
     assess_coverage,
     find_off_site,
     find_volume_schedule_gap,
+    omit_listed_gaps,
     select_backup_concerns,
 )
 from fairlead_cli.client import Client
@@ -94,7 +95,7 @@ def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> N
         format_coverage(coverage, time.time()),
         format_settings(facts.settings),
         format_gaps(gap for item in coverage for gap in item.gaps),
-        "\n".join(add_concerns_heading(format_concerns(concerns))),
+        "\n".join(add_concerns_heading(format_concerns(omit_listed_gaps(concerns, coverage)))),
     )
     print_result(output, document, lambda: "\n\n".join(filter(None, sections)))
 

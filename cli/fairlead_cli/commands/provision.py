@@ -32,7 +32,7 @@ app = create_command_app()
 @app.command(
     epilog=format_examples(
         "fairlead provision cloud-init --cluster main --count 12 --out main.yaml",
-        "openstack server create --user-data prod.yaml --max 12 …",
+        "openstack server create --user-data main.yaml --max 12 …",
         "fairlead provision ignition --cluster main --label zone=a --out flatcar.json",
         "fairlead provision script --cluster main | ssh root@SERVER sh",
     )

@@ -225,7 +225,7 @@ def _choose_takeover(context: typer.Context, situation: Situation) -> Choice:
         print_err(f"These servers respond: {', '.join(situation.survivors)}.")
     host = _ask("SSH destination of a surviving server ([USER@]HOST)", next(iter(situation.survivors), None))
     takeover = choices.build_takeover(host)
-    if not situation.key_path and (key := _ask_path("Your copy of seal.key (empty if the server has the key)", "")):
+    if not situation.key_path and (key := _ask_path("Path of your seal.key (empty if the server has the key)", "")):
         return replace(takeover, command=(*takeover.command, "--key-file", key))
     return takeover
 
@@ -242,9 +242,9 @@ def _choose_rebuild(context: typer.Context, situation: Situation) -> Choice:
         print_err(f"Warning: These servers still respond: {', '.join(situation.survivors)}. A takeover loses less.")
     host = _ask("SSH destination of the controller's new server ([USER@]HOST)")
     origin = _ask_path("Backup of the controller (s3://BUCKET/PREFIX or a file)")
-    options = {"--key-file": _ask_path("Your copy of seal.key", situation.key_path or None)}
+    options = {"--key-file": _ask_path("Path of your seal.key", situation.key_path or None)}
     if origin.startswith("s3://"):
-        options["--s3-credentials-file"] = _ask_path("File with the S3 access key")
+        options["--s3-credentials-file"] = _ask_path("Path of the S3 credentials file")
         options["--s3-endpoint"] = _ask("URL of the S3 server (empty for Amazon S3)", "")
         options["--s3-region"] = _ask("Region of the bucket (empty for us-east-1)", "")
     options["--address"] = _ask("Address at which nodes reach the new server (empty for the previous address)", "")

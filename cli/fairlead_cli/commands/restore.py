@@ -42,15 +42,17 @@ _RESTORE_KINDS = (operations_pb2.OPERATION_KIND_RESTORE, operations_pb2.OPERATIO
 Request = restores_pb2.RestoreSnapshotRequest | restores_pb2.RecoverClusterRequest | restores_pb2.UndoRestoreRequest
 
 RESTORE_EXAMPLES = format_examples(
-    "fairlead snapshot restore lab-20260724-101500 --dry-run  # show what would be lost",
-    "fairlead snapshot restore lab-20260724-101500",
-    "fairlead snapshot restore lab-20260724-101500 --yes lab  # skip the confirmation prompt",
-    "fairlead snapshot restore lab-20260724-101500 --volumes  # also restore missing volumes",
-    "fairlead snapshot restore --from-file lab.db --cluster lab",
+    "fairlead snapshot restore main-20260724-101500 --dry-run   # show what would be lost",
+    "fairlead snapshot restore main-20260724-101500",
+    "fairlead snapshot restore main-20260724-101500 --yes main  # skip the confirmation prompt",
+    "fairlead snapshot restore main-20260724-101500 --volumes   # also restore missing volumes",
+    "fairlead snapshot restore --from-file main.db --cluster main",
 )
-CONFIRM_EXAMPLES = format_examples("fairlead snapshot confirm lab")
-UNDO_EXAMPLES = format_examples("fairlead snapshot undo lab", "fairlead snapshot undo lab --yes lab")
-RECOVER_EXAMPLES = format_examples("fairlead cluster recover lab --dry-run", "fairlead cluster recover lab --yes lab")
+CONFIRM_EXAMPLES = format_examples("fairlead snapshot confirm", "fairlead snapshot confirm main --yes")
+UNDO_EXAMPLES = format_examples("fairlead snapshot undo", "fairlead snapshot undo main --yes main")
+RECOVER_EXAMPLES = format_examples(
+    "fairlead cluster recover", "fairlead cluster recover main --dry-run", "fairlead cluster recover main --yes main"
+)
 
 
 def add_snapshot_commands(app: typer.Typer) -> None:

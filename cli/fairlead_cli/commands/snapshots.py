@@ -64,7 +64,7 @@ SnapshotName = Annotated[str, typer.Argument(metavar="NAME", help="Snapshot name
 app = create_group_app("snapshot", "Back up and restore etcd with snapshots.")
 
 
-@app.command(epilog=format_examples("fairlead snapshot create lab", "fairlead snapshot create lab --out lab.db"))
+@app.command(epilog=format_examples("fairlead snapshot create", "fairlead snapshot create main --out main.db"))
 def create(
     context: typer.Context, name: ClusterName, out: OutFileOption = None, output: OutputOption = OutputFormat.TABLE
 ) -> None:
@@ -112,7 +112,7 @@ def create(
         print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
 
 
-@app.command("ls", epilog=format_examples("fairlead snapshot ls lab", "fairlead snapshot ls lab -o json"))
+@app.command("ls", epilog=format_examples("fairlead snapshot ls", "fairlead snapshot ls main -o json"))
 def ls(context: typer.Context, name: ClusterName, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List a cluster's etcd snapshots, newest first.
 
@@ -134,8 +134,8 @@ def ls(context: typer.Context, name: ClusterName, output: ListOutputOption = Lis
 
 @app.command(
     epilog=format_examples(
-        "fairlead snapshot export lab-20260724-101500 --out lab.db",
-        "fairlead snapshot export lab-20260724-101500 --out lab.db --keys-out lab.keys",
+        "fairlead snapshot export main-20260724-101500 --out main.db",
+        "fairlead snapshot export main-20260724-101500 --out main.db --keys-out main.keys",
     )
 )
 def export(
@@ -176,7 +176,7 @@ def export(
 @app.command(
     "import",
     epilog=format_examples(
-        "fairlead snapshot import lab.db --cluster lab", "fairlead snapshot import lab.db --cluster lab --keys lab.keys"
+        "fairlead snapshot import main.db", "fairlead snapshot import main.db --cluster main --keys main.keys"
     ),
 )
 def import_file(
@@ -206,7 +206,7 @@ def import_file(
     print_result(output, to_plain(snapshot), lambda: text)
 
 
-@app.command(epilog=format_examples("fairlead snapshot verify lab-20260724-101500"))
+@app.command(epilog=format_examples("fairlead snapshot verify main-20260724-101500"))
 def verify(context: typer.Context, name: SnapshotName, output: OutputOption = OutputFormat.TABLE) -> None:
     """Test that an etcd snapshot can be restored.
 
@@ -242,7 +242,8 @@ def verify(context: typer.Context, name: SnapshotName, output: OutputOption = Ou
 @app.command(
     "rm",
     epilog=format_examples(
-        "fairlead snapshot rm lab-20260724-101500", "fairlead snapshot rm lab-20260724-101500 --yes lab-20260724-101500"
+        "fairlead snapshot rm main-20260724-101500",
+        "fairlead snapshot rm main-20260724-101500 --yes main-20260724-101500",
     ),
 )
 def remove(

@@ -21,7 +21,7 @@ app = create_command_app()
 @app.command(
     epilog=format_examples(
         "fairlead tunnel",
-        "kubectl --kubeconfig lab.kubeconfig --server https://127.0.0.1:16443 --tls-server-name kubernetes get nodes",
+        "kubectl --kubeconfig main.kubeconfig --server https://127.0.0.1:16443 --tls-server-name kubernetes get nodes",
     )
 )
 def tunnel(

@@ -14,6 +14,7 @@ from fairlead_cli import contexts
 from fairlead_cli.client import Client
 from fairlead_cli.commands.install import PasswordOption, SkipCheckOption, SourceOption, SshConfigOption, open_bundle
 from fairlead_cli.framework.bundle_check import find_route
+from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import Operation, OperationRun, format_command
 from fairlead_cli.framework.options import (
     DryRunFlag,
@@ -21,15 +22,15 @@ from fairlead_cli.framework.options import (
     create_command_app,
     format_examples,
     get_global_options,
+    is_specified,
     run_with_client,
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.lookup import get_cluster, list_clusters
+from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.supply_route import build_route
-from fairlead_wire.display.formatting import get_short_name
-from fairlead_wire.errors import Invalid, Missing, Refused
+from fairlead_wire.errors import Invalid, Refused
 
 if TYPE_CHECKING:
     from fairlead_cli.update.survey import Survey
@@ -116,8 +117,10 @@ def update(
         return
     if (kubernetes and (only or rebuild)) or (bundle and rebuild):
         raise Invalid("--kubernetes cannot be used with --only, and --rebuild with neither it nor --bundle.")
+    if not name and is_specified(context, "name"):  # probably an unset shell variable
+        raise Invalid("The cluster name is empty.", "Specify a name, or omit CLUSTER to update the only cluster.")
     run = OperationRun(context, output=output)
-    cluster = run_with_client(context, partial(_find_cluster, name=name))
+    cluster = run_with_client(context, partial(_find_cluster, name=name or find_only_cluster(context)))
     opened = open_bundle(bundle, "", source)
     route = find_route(context).override(build_route(host, ssh_config, password_file, source, bundle))
     document = opened.opened.document if opened and opened.opened else None
@@ -136,13 +139,6 @@ def update(
 
 
 async def _find_cluster(client: Client, name: str) -> clusters_pb2.Cluster:
-    if not name:
-        names = [get_short_name(cluster.name) for cluster in await list_clusters(client)]
-        if not names:
-            raise Missing("The fleet has no cluster.", "Create one with `fairlead apply -f FILE`.")
-        if len(names) > 1:
-            raise Invalid(f"The fleet has several clusters: {', '.join(names)}.", "Run `fairlead update CLUSTER`.")
-        [name] = names
     cluster = await get_cluster(client, name)
     if not cluster.images:
         raise Refused(

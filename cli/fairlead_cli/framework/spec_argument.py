@@ -24,9 +24,11 @@ def add_spec_argument(command: Any) -> None:
 
     def copy_argument(ctx: Any, values: dict[str, Any]) -> None:
         positional = values.get(argument.name)
+        named = values.get(option.name)
+        if "" in (positional, named) and not ctx.resilient_parsing:  # probably an unset shell variable
+            ctx.fail("The path of the spec is empty.")
         if positional is None:
             return
-        named = values.get(option.name)
         if named not in (None, positional) and not ctx.resilient_parsing:
             ctx.fail(f"The argument {positional!r} and --file {named!r} name different files.")
         values[option.name] = positional

@@ -73,6 +73,8 @@ def _describe_age(item: Coverage, now: float) -> str:
 def _describe_verification(item: Coverage, now: float) -> str:
     if item.is_verified:
         return "yes"
+    if item.off_site and 0 < item.off_site.backed_up_items < item.off_site.total_items:
+        return f"{item.off_site.backed_up_items} of {item.off_site.total_items}"
     if age := format_time_ago(item.verified_backup_time, now):
         return f"backup of {age}"
     return "no" if item.backup_time and item.backup_time.seconds else ""

@@ -7,7 +7,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from fairlead_cli.commands import backup_now
+from fairlead.api.v1 import concerns_pb2, volumes_pb2
+from fairlead_cli.commands import backup_now, backups
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
@@ -20,7 +21,7 @@ BACKUP = ControllerBackup("s3://bucket/fleet/controller/1.db.enc", 1000.0)
 @pytest.fixture
 def world(beside, monkeypatch, tmp_path):
     """A cluster with volumes. Its agents cannot create snapshots."""
-    monkeypatch.setattr(backup_now, "_create_snapshot", lambda *_: ("Created.", ["lab-1"]))
+    monkeypatch.setattr(backup_now, "_create_snapshot", lambda *_: backup_now.Outcome("Created.", ["lab-1"]))
     return World(beside, monkeypatch, tmp_path)
 
 
@@ -28,7 +29,7 @@ def world(beside, monkeypatch, tmp_path):
 def agent(beside, fairlead, spec, monkeypatch):
     """The agent of a cluster that has snapshots, but no volumes."""
     monkeypatch.setattr(backup_now, "POLL_SECONDS", 0.01)
-    monkeypatch.setattr(backup_now, "_back_up_volumes", lambda *_: ("None to back up.", []))
+    monkeypatch.setattr(backup_now, "_back_up_volumes", lambda *_: backup_now.Outcome("No volumes.", []))
     fake = beside.agent("lab-1")
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
     return beside.do(beside.keep(run_snapshot_agent(fake, is_current=True)))
@@ -36,11 +37,11 @@ def agent(beside, fairlead, spec, monkeypatch):
 
 @pytest.fixture
 def controller_backups(beside, monkeypatch):
-    backups = AsyncMock(get_status=Mock(return_value=ControllerBackupStatus(True, BACKUP)))
-    backups.create.return_value = BACKUP
-    backups.check_storage.return_value = False
-    monkeypatch.setitem(vars(beside.server.deps), "controller_backups", backups)
-    return backups
+    fake = AsyncMock(get_status=Mock(return_value=ControllerBackupStatus(True, BACKUP)))
+    fake.create.return_value = BACKUP
+    fake.check_storage.return_value = False
+    monkeypatch.setitem(vars(beside.server.deps), "controller_backups", fake)
+    return fake
 
 
 @pytest.fixture
@@ -105,6 +106,45 @@ def test_failed_volume_does_not_stop_the_other_parts(world, s3, fairlead):
     world.errors["verify"] = Refused("Damaged.")
     code, states = back_up(fairlead)
     assert (code, states["volumes"], states["controller"]) == (1, "failed", "succeeded")
+
+
+@pytest.mark.parametrize(
+    ("change", "state"),
+    [
+        ({}, "succeeded"),
+        ({"notes": ["Fairlead cannot back up shop/nfs."]}, "not-covered"),
+        ({"skipped": [{"claim": "shop/cache", "excluded": True}]}, "not-covered"),
+    ],
+)
+def test_volumes_that_are_all_left_out_are_not_covered(world, s3, fairlead, monkeypatch, change, state):
+    monkeypatch.setattr(backup_now, "send_request", lambda *_: volumes_pb2.BackUpVolumesResponse(change=change))
+    code, states = back_up(fairlead)
+    assert (code, states["volumes"]) == (0, state)
+
+
+def test_interrupt_starts_no_other_part(world, s3, controller_backups, fairlead, monkeypatch):
+    monkeypatch.setattr(backup_now, "follow_operations", Mock(side_effect=KeyboardInterrupt))
+    result = fairlead("backup", "now")
+    assert (result.code, controller_backups.create.called) == (130, False)
+    assert "backup now`" in result.err
+
+
+def test_gap_is_not_repeated_as_a_concern(world, fairlead, monkeypatch):
+    concerns = [
+        concerns_pb2.Concern(code=code, cluster=f"clusters/{cluster}", reason=f"From {cluster}.")
+        for code, cluster in (("snapshots-not-scheduled", "lab"), ("snapshots-not-scheduled", "other"))
+    ]
+    list_clusters = backups.list_clusters
+
+    async def list_unscheduled(client):
+        clusters = await list_clusters(client)
+        clusters[0].backups.interval_seconds = 0
+        return clusters
+
+    monkeypatch.setattr(backups, "list_clusters", list_unscheduled)
+    monkeypatch.setattr(backups, "list_concerns", AsyncMock(return_value=concerns))
+    text = fairlead("backup").out
+    assert ("From lab." in text, "From other." in text) == (False, True)
 
 
 def test_snapshot_that_does_not_reach_s3_is_a_failure(beside, agent, s3, fairlead, monkeypatch):

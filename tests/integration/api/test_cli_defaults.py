@@ -5,12 +5,14 @@ from __future__ import annotations
 import io
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import yaml
 
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import SPEC, CliResult, Run
+from fairlead_wire.errors import Refused
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -68,6 +70,13 @@ def test_rollout_prompts_with_the_only_cluster(fairlead: Run, terminal: Run, spe
     assert terminal("y\n", "rollout", "undo").code == 0
 
 
+def test_empty_name_selects_no_cluster_to_update(fairlead: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("fairlead_cli.commands.update._find_cluster", Mock(side_effect=Refused("Selected.")))
+    fairlead("update", "-y").expect_error("Selected.")
+    for arguments in (("",), ("--cluster", "")):
+        assert "is empty" in fairlead("update", *arguments, "-y").err
+
+
 def test_one_of_several_clusters_is_never_selected(
     beside: ThreadedServer, fairlead: Run, terminal: Run, spec: Path
 ) -> None:
@@ -95,6 +104,7 @@ def test_bare_kubeconfig_offers_revocable_access(
         fairlead("kubeconfig"),
         terminal("", "kubeconfig", "--static"),
         terminal("", "kubeconfig", "--out", "-"),
+        terminal("\n", "kubeconfig", "--group", "deployers"),
     ):
         assert ("client-key-data" in result.out, path.exists()) == (True, False)
     assert terminal("\n", "kubeconfig").code == 0

@@ -5,6 +5,7 @@ import pytest
 from fairlead.api.v1 import applications_pb2, backups_pb2, clusters_pb2, nodes_pb2, snapshots_pb2
 from fairlead_cli import recovery_choices as choices
 from fairlead_cli.backup_coverage import BackupFacts, assess_coverage
+from fairlead_cli.render.backup_coverage import format_coverage
 
 S3 = backups_pb2.S3Storage(url="s3://b/p", endpoint="https://s3.test", has_private_ca=True, use_proxy=True)
 SETTINGS = backups_pb2.BackupSettings(s3=S3)
@@ -28,6 +29,14 @@ def assess(kind, settings=SETTINGS, **cluster):
 )
 def test_volume_gaps(volumes, codes):
     assert [gap.code for gap in assess("volumes", off_site_backups=[{"kind": "volumes", **volumes}]).gaps] == codes
+
+
+@pytest.mark.parametrize(("backed_up", "is_verified"), [(1, False), (3, True)])
+def test_volumes_are_verified_only_if_all_are(backed_up, is_verified):
+    summary = {"kind": "volumes", "total_items": 3, "backed_up_items": backed_up, "backup_time": {"seconds": 10}}
+    volumes = assess("volumes", off_site_backups=[summary])
+    assert volumes.is_verified is is_verified
+    assert ("yes" in format_coverage([volumes], 20).split()) is is_verified
 
 
 def test_volumes_of_an_older_controller_are_unknown():

@@ -97,7 +97,7 @@ def test_spec_is_the_argument_or_the_default(
     assert main(words.split()) == 1
     assert "`fairlead cluster show --spec > cluster.yaml`" in capsys.readouterr().err
     (tmp_path / "cluster.yaml").mkdir()  # the error then names the path that was read
-    for arguments, path in (([], "Cannot read cluster.yaml"), (["other.yaml"], "other.yaml"), ([""], "Cannot read .:")):
+    for arguments, path in (([], "Cannot read cluster.yaml"), (["other.yaml"], "other.yaml"), ([""], "is empty")):
         assert main([*words.split(), *arguments]) == 1
         assert path in capsys.readouterr().err
 

@@ -124,9 +124,10 @@ def kubeconfig(
             "Cannot use --exec and --ttl together, because the exec plugin renews its certificates automatically.",
             "Remove --ttl, or use --static.",
         )
-    has_chosen = merge or use_plugin is not None or ttl or user or is_specified(context, "out")
+    has_chosen = merge or use_plugin is not None or ttl or is_specified(context, "out")
+    is_for_others = user or group or tenant
     prints_to_user = output is OutputFormat.TABLE and is_interactive() and sys.stdout.isatty()
-    if prints_to_user and not has_chosen and name not in _LIST_VERBS:
+    if prints_to_user and not (has_chosen or is_for_others) and name not in _LIST_VERBS:
         _offer_merge(context, name)
         merge = True
         use_plugin = True  # never fall back to a static kubeconfig
