@@ -2,7 +2,7 @@
 
 Helm waits until every PersistentVolumeClaim (PVC) is bound. With `WaitForFirstConsumer`, a PVC that only a CronJob
 mounts stays Pending until the first Job. For such a release, the agent does the waiting, by the rules of kstatus, which
-Helm uses.
+Helm uses. The exception is a command with a post hook, such as `post-install`, which only Helm can delay.
 """
 
 from __future__ import annotations

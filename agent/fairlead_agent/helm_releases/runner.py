@@ -31,6 +31,7 @@ from fairlead_agent.helm_releases.hooks import HookMonitor, find_running_hook
 from fairlead_agent.helm_releases.live_objects import LiveObjects
 from fairlead_agent.helm_releases.manifests import ChartObject, omit_objects
 from fairlead_agent.helm_releases.planning import HelmReleasePlan, HelmReleasePlanner
+from fairlead_agent.helm_releases.readiness import list_cron_job_claims
 from fairlead_agent.helm_releases.records import (
     DEPLOYED,
     FAILED,
@@ -117,11 +118,11 @@ class HelmReleaseRunner:
         await self._store.save_run(replace(run, phase=INTERRUPTED))
 
     async def _resume_waiting(self, run: Run, latest: HelmRevision | None) -> None:
-        """Repeat the wait that an agent may have been doing in Helm's place, unless a newer change is assigned."""
-        if latest is None or not run.digest or run.change_id != self._release.change_id or not self._release.waits:
+        """Repeat the wait that an agent may have been doing in Helm's place, unless another chart is assigned."""
+        if latest is None or not run.digest or run.digest != self._release.digest or not self._release.waits:
             return
         objects = await self._read_objects(latest)
-        if await self._live.list_idle_claims(objects):
+        if list_cron_job_claims(objects):  # A Job may have bound the claim since the wait started.
             await self._wait_until_ready(objects)
 
     async def _read_objects(self, revision: HelmRevision) -> list[ChartObject]:
@@ -188,7 +189,10 @@ class HelmReleaseRunner:
         if any(hook.event == "post-delete" for hook in plan.hooks):
             await self._uninstall_repeatably(plan.command, run)
             return
-        idle_claims = await self._live.list_idle_claims(plan.after) if self._release.waits else []
+        # Without its own wait, Helm would run these hooks before the release is ready.
+        has_post_hooks = any(hook.event.startswith("post-") for hook in plan.hooks)
+        may_replace_wait = self._release.waits and not has_post_hooks
+        idle_claims = await self._live.list_idle_claims(plan.after) if may_replace_wait else []
         await self._execute(replace(plan.command, may_wait=not idle_claims), run)
         if plan.command.action is HelmReleaseAction.INSTALL:
             await self._confirm_installation()

@@ -116,7 +116,7 @@ def ls(
 
 
 @app.command(
-    epilog=format_examples("fairlead volume backup shop/data", "fairlead volume backup --all --cluster lab -y")
+    epilog=format_examples("fairlead volume backup shop/data", "fairlead volume backup --all --cluster main -y")
 )
 @_add_change_options
 def backup(
@@ -277,7 +277,7 @@ def undo(options: ChangeOptions, claim: Claim) -> None:
     "delete-backups",
     epilog=format_examples(
         "fairlead volume delete-backups shop/data",
-        "fairlead volume delete-backups --all --cluster lab --dry-run",
+        "fairlead volume delete-backups --all --cluster main --dry-run",
         "fairlead volume delete-backups --all --before-restore",
     ),
 )

@@ -40,6 +40,7 @@ class VolumeCatalog:
     def __init__(self, bucket: FleetBucket) -> None:
         self.bucket = bucket
         self._records: dict[str, VolumeRepository] = {}
+        self._unreadable: set[str] = set()
         self._scanned_at: dict[str, float] = {}
         self._lock = asyncio.Lock()
 
@@ -51,6 +52,10 @@ class VolumeCatalog:
         """Return the repositories of all clusters as last read or written."""
         return tuple(self._records.values())
 
+    def list_unreadable(self, cluster: str) -> list[str]:
+        """Return the repositories of a cluster whose records were invalid in the last scan."""
+        return sorted(path for path in self._unreadable if path.startswith(f"volumes/{cluster}/"))
+
     async def scan(self, cluster: str, now: float) -> None:
         """List a cluster's repositories. Known records are read again every hour. A damaged one hides no other."""
         async with self._lock:
@@ -59,6 +64,7 @@ class VolumeCatalog:
             }
             cached = {record.path for record in self.list_cached(cluster)}
             is_due = not 0 <= now - self._scanned_at.get(cluster, -RESCAN_SECONDS) < RESCAN_SECONDS
+            unreadable = set[str]()
             for path in sorted(paths | cached if is_due else paths ^ cached):
                 before_read = self._records.get(path)  # a write during the read is newer
                 try:
@@ -68,8 +74,11 @@ class VolumeCatalog:
                 except (Missing, Invalid) as error:
                     if self._records.get(path) is before_read:
                         self._records.pop(path, None)
-                    if is_due and isinstance(error, Invalid):
-                        _log.warning("cannot read the record of a volume's backups", error=error.message)
+                    if isinstance(error, Invalid):
+                        unreadable.add(path)
+                        if is_due:
+                            _log.warning("cannot read the record of a volume's backups", error=error.message)
+            self._unreadable = self._unreadable.difference(self.list_unreadable(cluster)) | unreadable
             if is_due:
                 self._scanned_at[cluster] = now
 

@@ -107,6 +107,10 @@ class ReleaseBench:
         earlier_ids = (old.change_id, *old.earlier_ids) if old.change_id else ()
         change = replace(old, change_id=secrets.token_hex(5), earlier_ids=earlier_ids, digest=chart.digest)
         self.release = replace(change, revision=old.revision + 1, is_undo=is_undo, hooks=hooks)
+        self.reassign(chart)
+
+    def reassign(self, chart):
+        """Assign the current settings of the release without a new change."""
         self._spec = build_helm_release_spec(HelmReleaseRequest(self.release, chart, "helm"))
 
     async def preview(self, chart, **options):

@@ -40,3 +40,15 @@ def test_settings_with_the_old_address_are_reported(fairlead, spec, agents):
     spec.write_text(f"{spec.read_text()}  endpoint: {address}:6443\n")
     assert fairlead("apply", "-f", str(spec)).code == 0
     assert "spec.endpoint" in fairlead(*REPLACE, "--dry-run").out
+
+
+def test_undo_skips_the_replacement_and_keeps_the_successor(fairlead, spec, agents):
+    expected = spec.read_text().replace("- lab-1", "- lab-10")
+    spec.write_text(f"{spec.read_text()}  endpoint: api.example.com:6443\n")
+    assert fairlead("apply", "-f", str(spec)).code == 0
+    assert fairlead(*REPLACE, "-f", str(spec)).code == 0
+
+    result = fairlead("rollout", "undo", "lab", "-y", "--no-wait")
+
+    assert (result.code, "lab-10" in result.out + result.err) == (0, True), result
+    assert fairlead("cluster", "show", "lab", "--spec").out.strip() == expected.strip()

@@ -9,9 +9,10 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.volumes import requests
+from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_testing.controller.volume_world import BACKUP, DATA, World, resolve
-from fairlead_wire.errors import Refused
+from fairlead_wire.errors import Invalid, Refused
 
 
 @pytest.mark.parametrize(
@@ -62,3 +63,15 @@ def test_restore_into_a_deleted_namespace_names_the_next_step(beside, monkeypatc
     monkeypatch.setattr(ClusterAccess, "request", lambda _, verb, *__: resolve(rejection if verb == "POST" else {}))
     monkeypatch.setattr(requests, "derive_volume", lambda *_: replace(DATA, manifest='{"spec": {}}'))
     fairlead("volume", "restore", DATA.claim, "-y").expect_error("`kubectl create namespace shop`")
+
+
+def test_unreadable_record_is_named_before_a_volume_starts_empty(beside, monkeypatch, tmp_path, fairlead):
+    scan = VolumeCatalog.scan
+    world = World(beside, monkeypatch, tmp_path)
+    world.volumes, world.backups = [DATA], []
+    world.nodes_with_data.clear()
+    monkeypatch.setattr(VolumeCatalog, "scan", scan)
+    monkeypatch.setattr(VolumeCatalog, "read", lambda *_: resolve(Invalid("The record is damaged.")))
+    monkeypatch.setattr(type(world.bucket.s3), "list_directories", lambda *_: resolve(["shop_data_pv-1"]))
+    result = fairlead("volume", "restore", "--missing", "--empty", DATA.claim, "--dry-run")
+    assert "volumes/lab/shop_data_pv-1" in result.out + result.err, result

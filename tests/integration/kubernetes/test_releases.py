@@ -8,6 +8,7 @@ import urllib3
 
 from fairlead_agent.components.field_ownership import MANAGER
 from fairlead_agent.helm_releases.live_objects import HELM_MANAGER
+from fairlead_agent.helm_releases.records import RUNNING
 from fairlead_agent.helm_releases.redaction import HIDDEN
 from fairlead_agent.helm_releases.store import HelmReleaseStore
 from fairlead_testing.releases.bench import REMOVAL, open_bench, run_api_server, wait_for
@@ -505,3 +506,28 @@ async def test_installation_that_did_not_become_ready_can_be_corrected(bench):
     objects = await build_cron_job_objects(bench)
     assert not (await bench.try_apply(build_chart(*objects, build_claim("unused")))).applied
     await bench.apply(build_chart(*objects))
+
+
+async def test_post_install_hook_never_runs_before_the_release_is_ready(bench):
+    bench.release = replace(bench.release, waits=True, timeout_seconds=2)
+    hook = build_hook("post-install")
+    objects = (*await build_cron_job_objects(bench), build_claim("unused"), build_hook("pre-install"), hook)
+    result = await bench.try_apply(build_chart(*objects))
+    assert (result.applied, any(await bench.read_uids(hook)), "wait: false" in result.message) == (False, False, True)
+
+
+@pytest.mark.parametrize("event", ["claim is bound", "chart is assigned again"])
+async def test_interrupted_wait_is_not_a_success(bench, event):
+    claim, cron_job = await build_cron_job_objects(bench)
+    chart = build_chart(claim, cron_job, build_claim("unused"))
+    await bench.apply(chart)
+    store = HelmReleaseStore(bench.api, bench.release)
+    await store.save_run(replace((await store.read_state()).run, phase=RUNNING))  # Only Helm has finished.
+    bench.release = replace(bench.release, waits=True, timeout_seconds=2)
+    if event == "claim is bound":
+        await bench.write({**claim, "spec": {**claim["spec"], "volumeName": "pv"}})
+        bench.reassign(chart)
+    else:
+        bench.assign(chart)
+    bench.reconciler = bench.create_reconciler("second")
+    assert not (await bench.finish()).applied

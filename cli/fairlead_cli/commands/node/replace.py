@@ -29,9 +29,9 @@ from fairlead_wire.display.formatting import get_short_name, to_epoch_seconds
 from fairlead_wire.errors import FairleadError, Refused
 
 EXAMPLES = format_examples(
-    "fairlead node replace lab-2                        # use an unassigned node or a worker",
-    "fairlead node replace lab-2 --with lab-5           # use node lab-5",
-    "fairlead node replace lab-2 --yes lab-2 --no-wait  # do not prompt or wait",
+    "fairlead node replace web-2                        # use an unassigned node or a worker",
+    "fairlead node replace web-2 --with web-4           # use node web-4",
+    "fairlead node replace web-2 --yes web-2 --no-wait  # do not prompt or wait",
 )
 
 

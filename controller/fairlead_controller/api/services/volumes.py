@@ -36,7 +36,7 @@ from fairlead_controller.api.views.volume_usage import add_usage
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeInventory, VolumeOperation
 from fairlead_controller.plan.operations.volume_groups import find_partner_operation, list_group
 from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
-from fairlead_controller.volumes.catalog import derive_password
+from fairlead_controller.volumes.catalog import RECORD_NAME, derive_password
 from fairlead_controller.volumes.confirmation import find_confirmed_with_partner, list_confirmed_together
 from fairlead_controller.volumes.coverage import describe_unsupported, find_schedule_gap
 from fairlead_controller.volumes.driver import TOPIC
@@ -172,12 +172,23 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             messages.build_operation(item) for item in planner.inventory.operations if item.changes_volume
         )
         change.notes.extend(describe_unused_backups(planner))
-        if messages.bucket is None and (skipped or empty_claims):
-            change.notes.append(
+        if skipped or empty_claims:
+            change.notes.extend(await self._describe_unsearched(planner, has_bucket=messages.bucket is not None))
+        return volumes_pb2.RestoreMissingVolumesResponse(change=change)
+
+    async def _describe_unsearched(self, planner: VolumePlanner, has_bucket: bool) -> list[str]:
+        """Return a note about the places that can have backups which the planner does not know."""
+        if not has_bucket:
+            return [
                 "The fleet has no S3 storage, so only the nodes were searched. If a bucket has backups, run "
                 "`fairlead backup set-s3` first."
-            )
-        return volumes_pb2.RestoreMissingVolumesResponse(change=change)
+            ]
+        catalog = await self._manager.require_catalog()
+        return [
+            f"The backups in {path} were not searched, because their record in the bucket is damaged or is encrypted "
+            f"with another key. If the bucket has an earlier version of {path}/{RECORD_NAME}, restore that file first."
+            for path in catalog.list_unreadable(planner.access.state.cluster.name)
+        ]
 
     async def MoveVolume(self, request: volumes_pb2.MoveVolumeRequest, context: Any) -> volumes_pb2.MoveVolumeResponse:
         """Start moving a volume to another node."""

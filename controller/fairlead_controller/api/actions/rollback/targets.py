@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
+from fairlead_controller.api.actions.replacement_spec import rename_control_plane_node
 from fairlead_controller.api.actions.restore.versions import build_revision
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
@@ -36,7 +37,7 @@ class RollbackTarget:
 def read_target(repositories: Repositories, name: str, number: int, schemas: SchemaLookup) -> RollbackTarget:
     """Return a cluster's revision by number, or the default target for 0. Raises `Missing` or `Refused`."""
     newest = require_active_cluster(repositories, name, Request.CONTROL)
-    number = number or _skip_retries(repositories, newest, choose_default_revision(newest))
+    number = number or _skip_equivalent(repositories, newest, choose_default_revision(newest))
     is_earlier = 0 < number < newest.revision
     target = repositories.clusters.get(name, number) if is_earlier else None
     revision = repositories.clusters.get_revision(name, number) if is_earlier else None
@@ -53,7 +54,23 @@ def read_target(repositories: Repositories, name: str, number: int, schemas: Sch
         # Changes that have passed the upgrade, such as the removal of a user, are not part of it.
         merged, spec_yaml = build_revision(repositories, newest, target, schemas)
         target = replace(merged, revision=number)
-    return RollbackTarget(target, SpecSource(spec_yaml, target.spec, target.files, f"revision {number}"))
+    source = _keep_successors(repositories, target, spec_yaml)
+    return RollbackTarget(replace(target, spec=source.spec), source)
+
+
+def _keep_successors(repositories: Repositories, target: Cluster, spec_yaml: str) -> SpecSource:
+    """Return an earlier revision with the successors of the control plane nodes that `node replace` has removed."""
+    spec = target.spec
+    notes = []
+    for operation in reversed(repositories.operations.all(target.name)):
+        old = operation.node
+        new = operation.successor
+        names = spec.spec.control_plane.nodes
+        is_later_replacement = bool(new) and operation.revision > target.revision
+        if is_later_replacement and old in names and new not in names:
+            spec, spec_yaml = rename_control_plane_node(spec, spec_yaml, old, new)
+            notes.append(f"{new} has replaced {old}, and keeps its place in spec.controlPlane.nodes.")
+    return SpecSource(spec_yaml, spec, target.files, f"revision {target.revision}", tuple(notes))
 
 
 def choose_default_revision(cluster: Cluster) -> int:
@@ -62,14 +79,18 @@ def choose_default_revision(cluster: Cluster) -> int:
     return rolling.upgrade.previous_revision if rolling else cluster.revision - 1
 
 
-def _skip_retries(repositories: Repositories, newest: Cluster, number: int) -> int:
-    """Return the revision before those that differ from the newest only because Helm was run again."""
+def _skip_equivalent(repositories: Repositories, newest: Cluster, number: int) -> int:
+    """Return the revision before those that differ from the newest only by a Helm retry or a node replacement."""
 
     def get_content(cluster: Cluster) -> tuple[object, ...]:
         return cluster.spec, omit_helm_release_files(cluster.files), cluster.edition, cluster.image_pins
 
     while number > 1 and (earlier := repositories.clusters.get(newest.name, number)):
-        if earlier.files == newest.files or get_content(earlier) != get_content(newest):
+        revision = repositories.clusters.get_revision(newest.name, number)
+        assert revision is not None
+        renamed = replace(earlier, spec=_keep_successors(repositories, earlier, revision.spec_yaml).spec)
+        is_identical = earlier.files == newest.files and earlier.spec == newest.spec
+        if is_identical or get_content(renamed) != get_content(newest):
             break
         number -= 1
     return number
