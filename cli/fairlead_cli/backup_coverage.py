@@ -231,7 +231,11 @@ def _assess_images(facts: BackupFacts) -> Coverage:
     elif s3.include_images and not latest.has_images:
         gaps.append(_build_upload_gap(facts, "images-not-off-site", "The pushed images are not in S3 yet."))
     off_site = _build_off_site(facts, "images", s3.include_images, time)
-    return Coverage("images", "", time, ["s3"] if latest.has_images else [], off_site=off_site, gaps=gaps)
+    if latest.has_images:
+        return Coverage("images", "", time, ["s3"], off_site=off_site, gaps=gaps)
+    # The nodes with the controller's backup also receive the pushed images, but no read-only call reports those copies.
+    may_have_copies = bool(facts.settings.node_backups)
+    return Coverage("images", "", None if may_have_copies else time, off_site=off_site, gaps=gaps)
 
 
 def _assess_key(facts: BackupFacts) -> Coverage:

@@ -18,6 +18,7 @@ from fairlead.api.v1 import backups_pb2, clusters_pb2, snapshots_pb2, volumes_pb
 from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
 from fairlead_cli.backup_coverage import S3_OPTIONS, may_have_volumes
 from fairlead_cli.client import Client
+from fairlead_cli.commands.snapshots import VERIFY_TIMEOUT_SECONDS
 from fairlead_cli.commands.volume_changes import check_change, follow_operations, send_request
 from fairlead_cli.framework.operation import EXIT_INTERRUPTED, OperationRun
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, format_examples, run_with_client
@@ -26,12 +27,14 @@ from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.lookup import get_cluster, list_clusters
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.snapshots import format_places
-from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.display.formatting import format_duration, get_short_name
 from fairlead_wire.errors import Denied, FairleadError, Problem
 
 CREATE_TIMEOUT_SECONDS = 6 * 3600.0
 """The first backup with images can have many gigabytes."""
 UPLOAD_TIMEOUT_SECONDS = 1800.0
+UPLOAD_GRACE_SECONDS = 60.0
+MIN_UPLOAD_BYTES_PER_SECOND = 1_000_000
 POLL_SECONDS = 2.0
 EXAMPLES = format_examples("fairlead backup now", "fairlead backup now -y -o json")
 _TITLES = {"etcd": "Kubernetes objects", "volumes": "Volumes", "controller": "Controller", "images": "Pushed images"}
@@ -46,6 +49,14 @@ class State(StrEnum):
     PLANNED = "planned"
 
 
+class Verification(StrEnum):
+    """The outcome of a snapshot's verification. `NOT_RUN` is not evidence of damage."""
+
+    PASSED = "passed"
+    DAMAGED = "damaged"
+    NOT_RUN = "not-run"
+
+
 _MARKS = {State.SUCCEEDED: "✓", State.FAILED: "✗", State.NOT_COVERED: "-", State.PLANNED: "+"}
 
 
@@ -55,6 +66,7 @@ class Outcome(NamedTuple):
     message: str
     backups: Sequence[str]
     state: State = State.SUCCEEDED
+    verification: Verification | None = None
 
 
 Action = Callable[[], Outcome]
@@ -70,6 +82,8 @@ class Part:
     message: str
     backups: Sequence[str] = ()
     """The name of the snapshot, the claims, or the URL of the controller's backup."""
+    verification: Verification | None = None
+    """Set only for a snapshot."""
 
 
 def back_up_now(
@@ -77,13 +91,15 @@ def back_up_now(
 ) -> None:
     """Back up every cluster, its volumes and the controller now.
 
-    Creates an etcd snapshot of each cluster, backs up all volumes that are not excluded, and uploads a backup of the
-    controller. The command returns when everything is in S3. Without S3 storage, it creates only the snapshots.
+    Creates and verifies an etcd snapshot of each cluster, backs up all volumes that are not excluded, and uploads a
+    backup of the controller. The command returns when everything is in S3. Without S3 storage, it creates only the
+    snapshots.
 
     Pods that write to a volume are frozen briefly, unless they have a pre-backup command. On a terminal, the command
     therefore prompts first.
 
     Exit codes: 0 if every possible backup succeeded, 1 if one failed. A failure does not stop the other backups.
+    A damaged snapshot is a failure. A verification that cannot run is only a warning.
     """
     run = OperationRun(context, output=output)
     settings = run_with_client(context, fetch_settings)
@@ -135,7 +151,8 @@ def _plan_parts(
     has_s3 = settings.HasField("s3")
     for cluster in clusters:
         name = get_short_name(cluster.name)
-        yield Part("etcd", name, State.PLANNED, "Create a snapshot."), partial(_create_snapshot, run, name, has_s3)
+        message = "Create and verify a snapshot."
+        yield Part("etcd", name, State.PLANNED, message), partial(_create_snapshot, run, name, has_s3)
         if has_s3:
             message = "Back up all volumes that are not excluded. Pods that write to them are frozen briefly."
             yield Part("volumes", name, State.PLANNED, message), partial(_back_up_volumes, run, name)
@@ -149,49 +166,82 @@ def _plan_parts(
         message = f"Not backed up now. A manual backup requires S3 storage. {automatic}"
         yield Part("controller", "", State.NOT_COVERED, message), None
     if not settings.s3.include_images:
-        message = "Not backed up. Image backups require `backup set-s3` with --include-images."
+        message = "Not backed up to S3, which requires `backup set-s3` with --include-images."
         yield Part("images", "", State.NOT_COVERED, message), None
 
 
 def _attempt(part: Part, action: Action) -> Part:
     """Run a planned part, and return its result."""
-    print_err(f"  {_format_title(part)}: backing up.")
     try:
         outcome = action()
     except FairleadError as error:
-        words = (error.message, *map(str, error.problems), error.next_step)
-        return replace(part, state=State.FAILED, message=" ".join(filter(None, words)))
-    return replace(part, state=outcome.state, message=outcome.message, backups=outcome.backups)
+        return replace(part, state=State.FAILED, message=_format_error(error))
+    return replace(part, **outcome._asdict())
 
 
 def _create_snapshot(run: OperationRun, cluster: str, has_s3: bool) -> Outcome:
+    steps = "Creating, uploading and verifying" if has_s3 else "Creating and verifying"
+    print_err(f"{steps} an etcd snapshot of cluster {cluster}.")
     request = snapshots_pb2.CreateSnapshotRequest(cluster=f"clusters/{cluster}")
     response = run.call(lambda client: client.snapshots.CreateSnapshot, request, SNAPSHOT_CALL_SECONDS)
     for warning in response.warnings:
         print_err(f"Warning: {warning}")
     snapshot = _wait_for_upload(run, response.snapshot) if has_s3 else response.snapshot
+    return _verify_snapshot(run, snapshot)
+
+
+def _verify_snapshot(run: OperationRun, snapshot: snapshots_pb2.Snapshot) -> Outcome:
+    """Verify a new snapshot. The response reports damage, and the call fails only if the verification cannot run."""
     name = get_short_name(snapshot.name)
-    return Outcome(f"Snapshot {name} is stored {format_places(snapshot.copies) or 'on a node'}.", [name])
+    request = snapshots_pb2.VerifySnapshotRequest(name=snapshot.name)
+    try:
+        response = run.call(lambda client: client.snapshots.VerifySnapshot, request, VERIFY_TIMEOUT_SECONDS)
+    except FairleadError as error:
+        print_err(
+            f"Warning: The verification could not run. This does not mean that the snapshot is damaged.\n"
+            f"  {_format_error(error)}\n"
+            f"  → To verify the snapshot later, run `{run.program} backup snapshot verify {name}`."
+        )
+        message = f"Snapshot {name} is not verified. It is stored {_format_copies(snapshot)}."
+        return Outcome(message, [name], verification=Verification.NOT_RUN)
+    for warning in response.warnings:
+        print_err(f"Warning: {warning}")
+    if failure := response.snapshot.verification.failure:
+        message = f"Snapshot {name} is damaged and cannot be restored: {failure.rstrip('.')}."
+        return Outcome(message, [name], State.FAILED, Verification.DAMAGED)
+    message = f"Snapshot {name} is verified. It is stored {_format_copies(response.snapshot)}."
+    return Outcome(message, [name], verification=Verification.PASSED)
 
 
 def _wait_for_upload(run: OperationRun, snapshot: snapshots_pb2.Snapshot) -> snapshots_pb2.Snapshot:
-    """Return the snapshot once it is in S3. Raises `FairleadError` if the upload fails or takes too long."""
+    """Return the snapshot once it is in S3. Raises `FairleadError` if the upload fails or takes too long.
+
+    The controller reports that uploads are failing, but not for which snapshot. A failure therefore counts only after
+    this snapshot has had time for its own upload.
+    """
     name = get_short_name(snapshot.name)
     request = snapshots_pb2.ListSnapshotsRequest(cluster=snapshot.cluster)
-    deadline = time.monotonic() + UPLOAD_TIMEOUT_SECONDS
-    if not _is_in_s3(snapshot):
-        print_err(f"Waiting for the upload of snapshot {name} to S3.")
+    started = time.monotonic()
+    grace_seconds = UPLOAD_GRACE_SECONDS + snapshot.size_bytes / MIN_UPLOAD_BYTES_PER_SECOND
+    has_reported_failure = False
     while not _is_in_s3(snapshot):
         time.sleep(POLL_SECONDS)
         cluster = run_with_client(run.context, lambda client: get_cluster(client, get_short_name(request.cluster)))
         listing = run.call(lambda client: client.snapshots.ListSnapshots, request)
         snapshot = next((item for item in listing.snapshots if item.name == snapshot.name), snapshot)
-        has_failed = "copy-to-s3" in cluster.backups.failing_steps or time.monotonic() >= deadline
-        if has_failed and not _is_in_s3(snapshot):
+        if _is_in_s3(snapshot):
+            break
+        is_failing = "copy-to-s3" in cluster.backups.failing_steps
+        limit_seconds = min(grace_seconds, UPLOAD_TIMEOUT_SECONDS) if is_failing else UPLOAD_TIMEOUT_SECONDS
+        remaining_seconds = started + limit_seconds - time.monotonic()
+        if remaining_seconds <= 0:
             raise FairleadError(
                 f"Snapshot {name} was created, but is not in S3. The controller keeps trying.",
                 f"Run `{run.program} backup` to see the cause.",
             )
+        if is_failing and not has_reported_failure:
+            print_err(f"An upload to S3 has failed. Waiting up to {format_duration(remaining_seconds)} for {name}.")
+            has_reported_failure = True
     return snapshot
 
 
@@ -200,6 +250,7 @@ def _is_in_s3(snapshot: snapshots_pb2.Snapshot) -> bool:
 
 
 def _back_up_volumes(run: OperationRun, cluster: str) -> Outcome:
+    print_err(f"Backing up the volumes of cluster {cluster}.")
     request = volumes_pb2.BackUpVolumesRequest(cluster=f"clusters/{cluster}", all_volumes=True)
     change = send_request(run, request).change
     for warning in change.warnings:
@@ -216,10 +267,19 @@ def _back_up_volumes(run: OperationRun, cluster: str) -> Outcome:
 
 
 def _back_up_controller(run: OperationRun) -> Outcome:
+    print_err("Uploading a backup of the controller.")
     request = backups_pb2.CreateControllerBackupRequest()
     backup = run.call(lambda client: client.backups.CreateControllerBackup, request, CREATE_TIMEOUT_SECONDS).backup
     content = "The database and the pushed images are" if backup.has_images else "The database is"
     return Outcome(f"{content} stored in {backup.url}.", [backup.url])
+
+
+def _format_copies(snapshot: snapshots_pb2.Snapshot) -> str:
+    return format_places(snapshot.copies) or "on a node"
+
+
+def _format_error(error: FairleadError) -> str:
+    return " ".join(filter(None, (error.message, *map(str, error.problems), error.next_step)))
 
 
 def _format_title(part: Part) -> str:
@@ -231,5 +291,9 @@ def _format_part(part: Part) -> str:
 
 
 def _convert_parts(settings: backups_pb2.BackupSettings, parts: Sequence[Part]) -> dict[str, object]:
-    plain = [asdict(part) | {"state": part.state.value, "backups": [*part.backups]} for part in parts]
-    return {"has_s3_storage": settings.HasField("s3"), "parts": plain}
+    return {"has_s3_storage": settings.HasField("s3"), "parts": [*map(_convert_part, parts)]}
+
+
+def _convert_part(part: Part) -> dict[str, object]:
+    verification = part.verification.value if part.verification else None
+    return asdict(part) | {"state": part.state.value, "backups": [*part.backups], "verification": verification}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -49,10 +50,8 @@ REMOVAL_WARNING = (
     "Warning: Without S3 storage, you cannot back up, restore or move volumes. New snapshots and controller backups "
     "are stored only on the fleet's servers. To use the bucket again, run `fairlead backup set-s3` with the same URL."
 )
-KEY_NOTE = (
-    "The test passed. The controller now uploads its own backup and all snapshots in the background.\n"
-    "Keep the controller's encryption key (seal.key) on another machine. Backups cannot be restored without it."
-)
+TEST_NOTE = "The test passed. The controller now uploads its own backup and all snapshots in the background."
+KEY_NOTE = "Keep the controller's encryption key (seal.key) on another machine. Backups cannot be restored without it."
 VERSIONING_WARNING = (
     "Warning: The bucket has versioning, so deleted backups still use space, and the bill can grow without a limit. "
     "Add a lifecycle rule that expires noncurrent versions, unless the bucket has such a rule."
@@ -91,9 +90,10 @@ def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> N
     coverage = assess_coverage(facts)
     document = to_plain(facts.settings)
     document |= {"coverage": [*map(convert_coverage, coverage)], "concerns": [*map(to_plain, concerns)]}
+    controller = next(item for item in coverage if item.kind == "controller")
     sections = (
         format_coverage(coverage, time.time()),
-        format_settings(facts.settings),
+        format_settings(facts.settings, controller.locations),
         format_gaps(gap for item in coverage for gap in item.gaps),
         "\n".join(add_concerns_heading(format_concerns(omit_listed_gaps(concerns, coverage)))),
     )
@@ -201,7 +201,8 @@ def set_s3(
     response = run_with_client(
         context, lambda client: client.call(client.backups.SetS3Storage, request, SET_TIMEOUT_SECONDS)
     )
-    print_result(output, to_plain(response.settings), lambda: format_settings(response.settings))
+    print_err(TEST_NOTE)
+    print_result(output, to_plain(response.settings), lambda: _format_storage(response.settings))
     print_err(KEY_NOTE)
     if response.versioned:
         print_err(VERSIONING_WARNING)
@@ -243,13 +244,16 @@ def create(context: typer.Context, output: OutputOption = OutputFormat.TABLE) ->
     print_result(output, to_plain(backup), lambda: f"{summary}\n{SCOPE_NOTE}")
 
 
-def format_settings(settings: backups_pb2.BackupSettings) -> str:
-    """Format the S3 storage and the state of the controller's backups, one field per line."""
-    lines = [_format_node_backup(backup) for backup in settings.node_backups]
+def format_settings(settings: backups_pb2.BackupSettings, listed_locations: Collection[str]) -> str:
+    """Format the S3 storage, and the controller's backups on nodes that have an error or that the table omits."""
+    notable = [item for item in settings.node_backups if item.failure or item.node not in listed_locations]
+    lines = [*map(_format_node_backup, notable)]
+    if not settings.node_backups:
+        lines.append("No other node has a backup of the controller.")
     if settings.newer_file:
         lines.append("A node had a newer backup than the restored one. Repeat the takeover before you confirm.")
-    on_nodes = "\n".join(lines) or "No other node has a backup of the controller."
-    return f"{_format_storage(settings)}\n\n{on_nodes}" if settings.HasField("s3") else on_nodes
+    storage = _format_storage(settings) if settings.HasField("s3") else ""
+    return "\n\n".join(filter(None, (storage, "\n".join(lines))))
 
 
 async def _fetch_facts(client: Client, settings: backups_pb2.BackupSettings, program: str) -> BackupFacts:
@@ -315,9 +319,7 @@ def _format_storage(settings: backups_pb2.BackupSettings) -> str:
         "Proxy": "from the controller's environment" if s3.use_proxy else "",
         "Access key ID": s3.access_key_id + (" (temporary)" if s3.has_session_token else ""),
         "Images": "included" if s3.include_images else "not included",
-        "Latest backup": f"{format_time_ago(latest.create_time, now)}, of {_describe_content(latest)}"
-        if latest.url
-        else ("unknown" if settings.failure else "none yet"),
+        "Latest backup": "unknown" if settings.failure and not latest.url else "",
         "Backup URL": latest.url,
         "Failing since": settings.failure and format_time_ago(settings.failure_time, now),
         "Error": settings.failure,

@@ -21,6 +21,7 @@ _DATA_NAMES = {
     "images": "Pushed images",
     "key": "Encryption key",
 }
+_NEVER_VERIFIED = ("controller", "images", "key")
 _PLACES = {"s3": "S3", "this-machine": "this machine"}
 
 
@@ -71,6 +72,8 @@ def _describe_age(item: Coverage, now: float) -> str:
 
 
 def _describe_verification(item: Coverage, now: float) -> str:
+    if item.kind in _NEVER_VERIFIED:
+        return ""
     if item.is_verified:
         return "yes"
     if item.off_site and 0 < item.off_site.backed_up_items < item.off_site.total_items:

@@ -16,6 +16,17 @@ from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.display.formatting import format_duration, format_size, format_time_ago
 
 SHORT_ID_LENGTH = 8
+_ACTIVITIES = {
+    "back-up": "is uploading files",
+    "verify": "is being verified",
+    "stage": "is preparing the files",
+    "stop-pods": "is stopping the pods",
+    "copy-changes": "is copying the latest changes",
+    "bind": "is binding the PVC",
+    "install": "is putting the files in place",
+    "roll-back": "is rolling back",
+    "discard": "is deleting the unused contents",
+}
 _HEADLINES = {
     "backup": "Back up volume {claim}",
     "restore": "Restore volume {claim}",
@@ -206,7 +217,8 @@ def describe_lost_files(operation: VolumeOperation) -> Iterator[str]:
 
 def format_progress(operation: VolumeOperation) -> str:
     """Format an operation's phase with its transferred bytes, its error and the reason for a wait."""
-    state = f"in phase {operation.phase}" if operation.running else operation.phase.replace("await-", "awaits ")
+    activity = _ACTIVITIES.get(operation.phase, f"in phase {operation.phase}")
+    state = activity if operation.running else operation.phase.replace("await-", "awaits ")
     size = format_size(operation.transferred_bytes)
     headline = f"{operation.claim}: {operation.action} {state}{size and f', {size} transferred'}."
     loss = f"Damaged files skipped: {operation.lost_file_count}." if operation.lost_file_count else ""

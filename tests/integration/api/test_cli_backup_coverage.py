@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from itertools import chain, repeat
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import yaml
 
-from fairlead.api.v1 import concerns_pb2, volumes_pb2
+from fairlead.api.v1 import clusters_pb2, concerns_pb2, volumes_pb2
 from fairlead_cli.commands import backup_now, backups
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
@@ -172,3 +174,54 @@ def test_set_s3_names_the_missing_volume_setting(world, controller_backups, fair
     result = fairlead("backup", "set-s3", "s3://bucket", "--access-key-id", "id", "--secret-key-file", str(secret))
     assert result.code == 0
     assert "backups: {volumes: true}" in result.err
+
+
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        ({}, (0, "succeeded", "passed")),
+        ({"failure": "The database is corrupt."}, (1, "failed", "damaged")),
+        ({"verification_error": "Too little memory."}, (0, "succeeded", "not-run")),
+    ],
+)
+def test_new_snapshot_is_verified(agent, fairlead, fault, expected):
+    vars(agent).update(fault)
+    result = fairlead("backup", "now", "-o", "yaml")
+    etcd = yaml.safe_load(result.out)["parts"][0]
+    assert (result.code, etcd["state"], etcd["verification"]) == expected
+    assert all(cause in result.err for cause in fault.values())
+    assert ("snapshot-unverified" in list_gaps(fairlead)["etcd"]) is bool(fault)
+
+
+def test_old_agent_leaves_the_snapshot_unverified(beside, fairlead, spec):
+    fake = beside.agent("lab-1")
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    beside.do(beside.keep(run_snapshot_agent(fake)))
+    result = fairlead("backup", "now", "-o", "json")
+    assert (result.code, json.loads(result.out)["parts"][0]["verification"]) == (0, "not-run")
+
+
+def test_snapshot_has_one_progress_line(beside, agent, s3, fairlead, monkeypatch):
+    monkeypatch.setattr(backup_now, "_is_in_s3", Mock(side_effect=chain([False, False], repeat(True))))
+    monkeypatch.setattr(backup_now, "_back_up_controller", lambda *_: backup_now.Outcome("Stored.", []))
+    assert len(fairlead("backup", "now").err.splitlines()) == 1
+
+
+@pytest.mark.parametrize(("grace_seconds", "state"), [(60.0, "succeeded"), (-60.0, "failed")])
+def test_listed_upload_failure_counts_only_after_a_grace_period(agent, s3, fairlead, monkeypatch, grace_seconds, state):
+    failing = clusters_pb2.Cluster(backups={"failing_steps": ["copy-to-s3"]})
+    get_cluster = AsyncMock(return_value=failing)
+    monkeypatch.setattr(backup_now, "get_cluster", get_cluster)
+    monkeypatch.setattr(backup_now, "_is_in_s3", lambda _: get_cluster.call_count > 2)
+    monkeypatch.setattr(backup_now, "UPLOAD_GRACE_SECONDS", grace_seconds, raising=False)
+    assert back_up(fairlead)[1]["etcd"] == state
+
+
+def test_set_s3_reports_the_test_first(controller_backups, fairlead, monkeypatch, tmp_path):
+    printed = []
+    monkeypatch.setattr(backups, "print_err", printed.append)
+    monkeypatch.setattr(backups, "print_result", lambda _output, _document, render: printed.append(render()))
+    (secret := tmp_path / "secret").write_text("secret")
+    fairlead("backup", "set-s3", "s3://bucket", "--access-key-id", "id", "--secret-key-file", str(secret))
+    assert "test passed" in printed[0]
+    assert "s3://bucket" in printed[1]

@@ -1,11 +1,14 @@
 """The pure decisions of `fairlead backup` and `fairlead restore`."""
 
 import pytest
+from google.protobuf.timestamp_pb2 import Timestamp
 
-from fairlead.api.v1 import applications_pb2, backups_pb2, clusters_pb2, nodes_pb2, snapshots_pb2
+from fairlead.api.v1 import applications_pb2, backups_pb2, clusters_pb2, nodes_pb2, snapshots_pb2, volumes_pb2
 from fairlead_cli import recovery_choices as choices
-from fairlead_cli.backup_coverage import BackupFacts, assess_coverage
+from fairlead_cli.backup_coverage import BackupFacts, Coverage, assess_coverage
+from fairlead_cli.commands.backups import format_settings
 from fairlead_cli.render.backup_coverage import format_coverage
+from fairlead_cli.render.volumes import format_progress
 
 S3 = backups_pb2.S3Storage(url="s3://b/p", endpoint="https://s3.test", has_private_ca=True, use_proxy=True)
 SETTINGS = backups_pb2.BackupSettings(s3=S3)
@@ -79,3 +82,37 @@ def test_only_a_cluster_without_a_reachable_node_is_rebuilt():
     ]
     situation = choices.Situation([clusters_pb2.Cluster(name=node.cluster) for node in nodes], nodes)
     assert [choice.command[-1] for choice in choices.list_rebuild_choices(situation)] == ["b"]
+
+
+def test_images_that_nodes_may_store_are_not_reported_as_missing():
+    with_holder = backups_pb2.BackupSettings(node_backups=[{"node": "nodes/web-2", "file": "f"}])
+    assert assess("images", with_holder).backup_time is None
+    assert assess("images", backups_pb2.BackupSettings()).backup_time.seconds == 0
+
+
+@pytest.mark.parametrize(("kind", "cell"), [("controller", "-"), ("images", "-"), ("etcd", "no")])
+def test_only_data_that_fairlead_verifies_is_shown_as_unverified(kind, cell):
+    item = Coverage(kind, backup_time=Timestamp(seconds=10))
+    assert format_coverage([item], 20).split()[-2] == cell
+
+
+def test_settings_add_only_what_the_table_omits():
+    settings = backups_pb2.BackupSettings(s3=S3, latest_backup={"url": "s3://b/p/1", "create_time": {"seconds": 10}})
+    settings.node_backups.add(node="nodes/current", file="f", create_time={"seconds": 20})
+    settings.node_backups.add(node="nodes/failing", file="f", create_time={"seconds": 20}, failure="Disk full.")
+    settings.node_backups.add(node="nodes/behind", file="f", create_time={"seconds": 5})
+    text = format_settings(settings, assess("controller", settings).locations)
+    words = ("current", "Latest backup", "Disk full.", "behind", "s3://b/p/1")
+    assert [word for word in words if word in text] == ["Disk full.", "behind", "s3://b/p/1"]
+
+
+def test_empty_backup_is_offered_with_its_size():
+    listing = volumes_pb2.ListVolumesResponse(volumes=[{"claim": "a/b", "backups": [{"id": "1"}, {"id": "2"}]}])
+    choice = choices.Choice("a/b", ("volume", "restore", "a/b"))
+    assert "(0 B, " in choices.list_backup_choices(listing, choice, 0)[0].label
+
+
+@pytest.mark.parametrize(("phase", "is_named"), [("back-up", False), ("stop-pods", False), ("from-the-future", True)])
+def test_progress_names_only_unknown_phases(phase, is_named):
+    operation = volumes_pb2.VolumeOperation(claim="a/b", action="backup", phase=phase, running=True)
+    assert (phase in format_progress(operation)) is is_named
