@@ -13,7 +13,7 @@ from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.source import read_source
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.commands.plan import print_plan
-from fairlead_cli.framework.bundle_check import ClusterPlan, find_route, is_bundle_failure
+from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, ClusterPlan, find_route, is_bundle_failure
 from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.operation import (
     OperationRun,
@@ -34,7 +34,7 @@ from fairlead_cli.framework.prompts import can_prompt, require_consent
 from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.console import colorize, print_err
-from fairlead_cli.render.findings import format_findings
+from fairlead_cli.render.findings import format_findings, has_errors
 from fairlead_cli.render.impacts import format_impacts
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_data_deletions, format_upgrade
@@ -147,7 +147,7 @@ def _renew_pin(pin: str, before: ClusterPlan, after: ClusterPlan, prompts: bool)
 
     Raises `Refused` if the plan has changed in a way that the user has not accepted.
     """
-    has_new_losses = not set(list_data_losses(after)) <= set(list_data_losses(before))
+    has_new_losses = not set(list_data_losses(after)) <= set(_list_known_losses(before))
     if prompts and has_new_losses:
         return _confirm_plan(after)
     steps = [{(move.node, move.action, move.component) for move in plan.moves} for plan in (before, after)]
@@ -160,9 +160,16 @@ def _renew_pin(pin: str, before: ClusterPlan, after: ClusterPlan, prompts: bool)
     return after.pin if pin else ""
 
 
+def _list_known_losses(plan: ClusterPlan) -> list[str]:
+    """Return a plan's losses. While images are missing, the checks that need them are postponed to the next plan."""
+    awaits_images = has_errors([finding for finding in plan.findings if finding.check == BUNDLE_CHECK])
+    postponed = {impact.message for impact in plan.impacts if awaits_images and impact.kind == "unknown"}
+    return [loss for loss in list_data_losses(plan) if loss not in postponed]
+
+
 def _confirm_plan(plan: ClusterPlan) -> str:
     """Prompt if a plan has irreversible effects, and then return its pin."""
-    effects = list_data_losses(plan)
+    effects = _list_known_losses(plan)
     if plan.HasField("upgrade"):
         effects.append(f"Kubernetes is upgraded to {plan.upgrade.to_version}.")
     if plan.unchanged or not effects:

@@ -210,7 +210,7 @@ def _choose_repair(context: typer.Context, situation: Situation) -> Choice:
         return replace(_choose_snapshot(context, name), next_steps=step.next_steps)
     if "NEW" in step.command:
         is_node = "--with" in step.command
-        server = _ask("Name of the new node" if is_node else "SSH destination of the new server ([USER@]HOST)")
+        server = _ask_host("Name of the new node" if is_node else "SSH destination of the new server ([USER@]HOST)")
         return replace(step, command=[server if word == "NEW" else word for word in step.command])
     return step
 
@@ -223,7 +223,7 @@ def _choose_takeover(context: typer.Context, situation: Situation) -> Choice:
         )
     if situation.survivors:
         print_err(f"These servers respond: {', '.join(situation.survivors)}.")
-    host = _ask("SSH destination of a surviving server ([USER@]HOST)", next(iter(situation.survivors), None))
+    host = _ask_host("SSH destination of a surviving server ([USER@]HOST)", next(iter(situation.survivors), None))
     takeover = choices.build_takeover(host)
     if not situation.key_path and (key := _ask_path("Path of your seal.key (empty if the server has the key)", "")):
         return replace(takeover, command=(*takeover.command, "--key-file", key))
@@ -240,7 +240,7 @@ def _choose_rebuild(context: typer.Context, situation: Situation) -> Choice:
         )
     if situation.survivors:
         print_err(f"Warning: These servers still respond: {', '.join(situation.survivors)}. A takeover loses less.")
-    host = _ask("SSH destination of the controller's new server ([USER@]HOST)")
+    host = _ask_host("SSH destination of the controller's new server ([USER@]HOST)")
     origin = _ask_path("Backup of the controller (s3://BUCKET/PREFIX or a file)")
     options = {"--key-file": _ask_path("Path of your seal.key", situation.key_path or None)}
     if origin.startswith("s3://"):
@@ -293,6 +293,12 @@ def _select(question: str, entries: Sequence[tuple[str, T]]) -> T:
 def _ask_path(question: str, default: str | None = None) -> str:
     """Prompt for a path. No shell expands the answer."""
     return os.path.expanduser(_ask(question, default))  # noqa: PTH111 - `Path` would change s3://
+
+
+def _ask_host(question: str, default: str | None = None) -> str:
+    while (answer := _ask(question, default)).isdecimal():  # SSH would read a number as an IP address
+        print_err("Enter the server's name or IP address, not the number of a choice.")
+    return answer
 
 
 def _ask(question: str, default: str | None = None) -> str:

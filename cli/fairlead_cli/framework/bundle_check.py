@@ -41,8 +41,8 @@ def announce_download(context: typer.Context, plan: ClusterPlan, skipped: Collec
     findings = [item for item in plan.findings if item.check == BUNDLE_CHECK and item.check not in skipped]
     if not (has_errors(findings) and plan.images and (route := find_route(context)).is_known):
         return
-    way = f"imports them from {route.bundle}"
+    way = f"imports the missing images from {route.bundle}"
     if not route.bundle:
         origin = "source code" if route.source == "source" else "upstream"
-        way = f"obtains them from {origin}, on {route.host or 'this server'}"
+        way = f"obtains the missing images from {origin}, on {route.host or 'this server'}"
     plan.notes.append(f"{' '.join(remove_bundle_findings(plan))} `apply` first {way}.")

@@ -91,8 +91,10 @@ def format_plan_changes(plan: clusters_pb2.PlanClusterResponse, by_node: bool = 
         node_work = list(format_moves_by_node(plan.moves))
     else:
         node_work = _format_section("Nodes:", list(summarize_moves(plan.moves, is_upgrade)))
+    # Changed images have their own section.
+    changes = [change for change in plan.spec_changes if change.path != "images" or not plan.image_changes]
     return [
-        *_format_section("Changes:", list(_format_spec_changes(plan.spec_changes))),
+        *_format_section("Changes:", list(_format_spec_changes(changes))),
         *(("", *warnings) if warnings else ()),
         *format_helm_release_plans(plan.releases),
         *_format_image_changes(_list_unshown_image_changes(plan) if is_upgrade else plan.image_changes),
@@ -151,6 +153,8 @@ def _format_spec_changes(changes: Sequence[clusters_pb2.SpecChange]) -> Iterator
             name = f"chart or values of {change.path.removeprefix(CHART_FILE_PREFIX)}"
         elif change.path.startswith(RELEASE_FILE_PREFIX):
             name = f"release {change.path.removeprefix(RELEASE_FILE_PREFIX)}"
+        elif change.path not in _SPECIAL_PATHS and not (change.old_value or change.new_value):
+            name = f"file {name}"
         values = " → ".join(filter(None, (change.old_value, change.new_value)))
         line = f"{_SIGNS.get(change.action, '~')} {name}{f': {values}' if values else ''}"
         yield f"    {colorize_by_sign(line)}"

@@ -71,3 +71,8 @@ def test_deletion_prompts_although_the_output_is_redirected(fairlead, change, mo
 
     assert fairlead("apply", *FILE).code == (1 if prompts else 0)
     assert fairlead("plan", *FILE).code == (2 if prompts else 0)
+
+
+def test_plan_of_a_deleted_tenant_fits_a_screen(fairlead, change):
+    change("tenants: {a: {}}", "")
+    assert len(fairlead("plan", *FILE).out.splitlines()) < 40

@@ -2,7 +2,8 @@
 
 import pytest
 
-from fairlead.api.v1 import fleet_ca_pb2, restores_pb2, volumes_pb2
+from fairlead.api.v1 import clusters_pb2, fleet_ca_pb2, restores_pb2, volumes_pb2
+from fairlead_cli.commands.apply import _list_known_losses
 from fairlead_cli.commands.fleet_ca.report import format_plan
 from fairlead_cli.render.volumes import describe_change
 from fairlead_controller.api.actions.restore.preview import _describe_access_effects
@@ -26,3 +27,10 @@ def test_restore_names_the_rbac_bindings_that_return():
     changes.deleted.add(resource="rolebindings", count=1, names=["shop/newer"])
     [effect] = _describe_access_effects(changes)
     assert [name in effect for name in ("shop/former", "shop/settings", "shop/newer")] == [True, False, False]
+
+
+def test_apply_does_not_prompt_for_a_preview_that_waits_for_missing_images():
+    plan = clusters_pb2.PlanClusterResponse(impacts=[{"kind": "unknown", "message": "No preview."}])
+    assert _list_known_losses(plan) == ["No preview."]
+    plan.findings.add(check="bundle", severity="SEVERITY_ERROR")
+    assert _list_known_losses(plan) == []

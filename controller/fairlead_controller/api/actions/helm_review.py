@@ -53,7 +53,7 @@ class HelmReleaseReview:
         warnings = self.unavailable
         if any(finding.check == BUNDLE for finding in response.findings):
             # The finding has one remedy for all missing images. The agent's error would add a second.
-            warnings = {key: f"Could not preview release {key}. Add the missing images first." for key in warnings}
+            warnings = {key: f"Release {key} has no preview until the fleet has its images." for key in warnings}
         replace(self, unavailable=warnings).add_warnings(response)
 
     def add_warnings(self, response: clusters_pb2.PlanClusterResponse | clusters_pb2.ApplyClusterResponse) -> None:

@@ -21,7 +21,7 @@ from fairlead_controller.plan.rollout.pruning import (
     list_cascading_objects,
 )
 from fairlead_controller.plan.status.spec_changes import hide_secret_argument
-from fairlead_wire.kubernetes.annotations import get_object_policy
+from fairlead_wire.kubernetes.annotations import MANIFESTS, get_object_policy
 from fairlead_wire.protocol.assignment import Assignment, ObjectSpec
 from fairlead_wire.protocol.task import TaskSpec
 
@@ -104,7 +104,14 @@ def _describe_dropped(dropped: Mapping[str, object], current: Assignment, target
         spec for spec in current.objects if spec.name not in remaining and not get_object_policy(spec).keep_on_removal
     )
     containers = list_cascading_objects(obsolete)
+    policies = {
+        name for name, entry in dropped.items() if isinstance(entry, ObjectSpec) and _is_kept_policy_of_addon(entry)
+    }
+    if policies:
+        yield f"{len(policies)} admission policies and bindings are kept in the cluster but no longer managed"
     for name, entry in dropped.items():
+        if name in policies:
+            continue
         if not isinstance(entry, ObjectSpec) or not get_object_policy(entry).owner:
             yield f"- {name}"
         elif container := find_cascading_parent(entry, containers):
@@ -114,6 +121,11 @@ def _describe_dropped(dropped: Mapping[str, object], current: Assignment, target
             yield f"{name} is kept in the cluster but no longer managed: {reason}"
         elif get_object_policy(entry).keep_on_removal:  # The planner reports the other objects as removed.
             yield f"{name} is kept in the cluster but no longer managed"
+
+
+def _is_kept_policy_of_addon(spec: ObjectSpec) -> bool:
+    marks = get_object_policy(spec)
+    return marks.keep_on_removal and marks.owner not in ("", MANIFESTS) and "admissionpolicy" in spec.name.split("/")[0]
 
 
 def _describe_new_and_changed(before: Mapping[str, object], after: Mapping[str, object]) -> Iterator[str]:

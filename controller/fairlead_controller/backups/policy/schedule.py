@@ -88,7 +88,7 @@ def _describe_volume_deletion(old: VolumeBackupSettings | None, new: VolumeBacku
     if new is None:
         return ""
     if old is None:
-        return "Volume backups that are older than the retention will be deleted, including manual ones."
+        return "If volume backups already exist, those beyond the retention will be deleted, including manual ones."
     counts = zip((old.retention, *old.kept_periods), (new.retention, *new.kept_periods), strict=True)
     keeps_fewer = any(after < before for before, after in counts)
     return "Older volume backups will be deleted, including manual ones." if keeps_fewer else ""
