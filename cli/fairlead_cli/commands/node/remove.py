@@ -133,7 +133,7 @@ def _describe_server(departure: events_pb2.Event) -> Iterator[str]:
     if departure.kind == NODE_FORGOTTEN_EVENT:
         return
     yield "The agent is still running. To remove it, run `fairlead uninstall [USER@]HOST`."
-    yield "For a server without SSH, see docs/guides/uninstall.md."
+    yield "For a server without SSH, see docs/reference/manual-installation.md#uninstall-manually."
 
 
 class SingleNodeDisplay:
