@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Sequence
 from functools import partial
 from typing import Annotated
 
@@ -108,7 +109,7 @@ def apply(
     )
     prompts = can_prompt() and not (yes or pin)
     if prompts:
-        request.pin = _confirm_plan(_fetch_plan(run, request))
+        request.pin = _confirm_plan(_fetch_plan(run, request), request.skip_checks)
     try:
         response = _submit(run, request)
     except Refused as refusal:
@@ -147,9 +148,10 @@ def _renew_pin(pin: str, before: ClusterPlan, after: ClusterPlan, prompts: bool)
 
     Raises `Refused` if the plan has changed in a way that the user has not accepted.
     """
-    has_new_losses = not set(list_data_losses(after)) <= set(_list_known_losses(before))
+    accepted = _list_known_losses(before) if prompts else list_data_losses(before)
+    has_new_losses = not set(list_data_losses(after)) <= set(accepted)
     if prompts and has_new_losses:
-        return _confirm_plan(after)
+        return _confirm_plan(after, [BUNDLE_CHECK])  # No further plan follows.
     steps = [{(move.node, move.action, move.component) for move in plan.moves} for plan in (before, after)]
     if after.base_revision != before.base_revision or (pin and (has_new_losses or steps[0] != steps[1])):
         raise Refused(
@@ -160,16 +162,17 @@ def _renew_pin(pin: str, before: ClusterPlan, after: ClusterPlan, prompts: bool)
     return after.pin if pin else ""
 
 
-def _list_known_losses(plan: ClusterPlan) -> list[str]:
+def _list_known_losses(plan: ClusterPlan, skipped: Sequence[str] = ()) -> list[str]:
     """Return a plan's losses. While images are missing, the checks that need them are postponed to the next plan."""
-    awaits_images = has_errors([finding for finding in plan.findings if finding.check == BUNDLE_CHECK])
+    findings = [finding for finding in plan.findings if finding.check == BUNDLE_CHECK]
+    awaits_images = BUNDLE_CHECK not in skipped and has_errors(findings)
     postponed = {impact.message for impact in plan.impacts if awaits_images and impact.kind == "unknown"}
     return [loss for loss in list_data_losses(plan) if loss not in postponed]
 
 
-def _confirm_plan(plan: ClusterPlan) -> str:
+def _confirm_plan(plan: ClusterPlan, skipped: Sequence[str]) -> str:
     """Prompt if a plan has irreversible effects, and then return its pin."""
-    effects = _list_known_losses(plan)
+    effects = _list_known_losses(plan, skipped)
     if plan.HasField("upgrade"):
         effects.append(f"Kubernetes is upgraded to {plan.upgrade.to_version}.")
     if plan.unchanged or not effects:

@@ -187,10 +187,10 @@ def _create_snapshot(run: OperationRun, cluster: str, has_s3: bool) -> Outcome:
     for warning in response.warnings:
         print_err(f"Warning: {warning}")
     snapshot = _wait_for_upload(run, response.snapshot) if has_s3 else response.snapshot
-    return _verify_snapshot(run, snapshot)
+    return _verify_snapshot(run, snapshot, has_s3)
 
 
-def _verify_snapshot(run: OperationRun, snapshot: snapshots_pb2.Snapshot) -> Outcome:
+def _verify_snapshot(run: OperationRun, snapshot: snapshots_pb2.Snapshot, has_s3: bool) -> Outcome:
     """Verify a new snapshot. The response reports damage, and the call fails only if the verification cannot run."""
     name = get_short_name(snapshot.name)
     request = snapshots_pb2.VerifySnapshotRequest(name=snapshot.name)
@@ -209,7 +209,9 @@ def _verify_snapshot(run: OperationRun, snapshot: snapshots_pb2.Snapshot) -> Out
     if failure := response.snapshot.verification.failure:
         message = f"Snapshot {name} is damaged and cannot be restored: {failure.rstrip('.')}."
         return Outcome(message, [name], State.FAILED, Verification.DAMAGED)
-    message = f"Snapshot {name} is verified. It is stored {_format_copies(response.snapshot)}."
+    # The verification discards a damaged copy, which is then uploaded again.
+    stored = _wait_for_upload(run, response.snapshot) if has_s3 else response.snapshot
+    message = f"Snapshot {name} is verified. It is stored {_format_copies(stored)}."
     return Outcome(message, [name], verification=Verification.PASSED)
 
 

@@ -153,7 +153,7 @@ def _format_spec_changes(changes: Sequence[clusters_pb2.SpecChange]) -> Iterator
             name = f"chart or values of {change.path.removeprefix(CHART_FILE_PREFIX)}"
         elif change.path.startswith(RELEASE_FILE_PREFIX):
             name = f"release {change.path.removeprefix(RELEASE_FILE_PREFIX)}"
-        elif change.path not in _SPECIAL_PATHS and not (change.old_value or change.new_value):
+        elif change.path not in _SPECIAL_PATHS and not change.path.startswith("spec."):
             name = f"file {name}"
         values = " → ".join(filter(None, (change.old_value, change.new_value)))
         line = f"{_SIGNS.get(change.action, '~')} {name}{f': {values}' if values else ''}"

@@ -34,3 +34,4 @@ def test_apply_does_not_prompt_for_a_preview_that_waits_for_missing_images():
     assert _list_known_losses(plan) == ["No preview."]
     plan.findings.add(check="bundle", severity="SEVERITY_ERROR")
     assert _list_known_losses(plan) == []
+    assert _list_known_losses(plan, ["bundle"]) == ["No preview."]

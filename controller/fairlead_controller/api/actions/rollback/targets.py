@@ -54,11 +54,11 @@ def read_target(repositories: Repositories, name: str, number: int, schemas: Sch
         # Changes that have passed the upgrade, such as the removal of a user, are not part of it.
         merged, spec_yaml = build_revision(repositories, newest, target, schemas)
         target = replace(merged, revision=number)
-    source = _keep_successors(repositories, target, spec_yaml)
+    source = _keep_successors(repositories, newest, target, spec_yaml)
     return RollbackTarget(replace(target, spec=source.spec), source)
 
 
-def _keep_successors(repositories: Repositories, target: Cluster, spec_yaml: str) -> SpecSource:
+def _keep_successors(repositories: Repositories, newest: Cluster, target: Cluster, spec_yaml: str) -> SpecSource:
     """Return an earlier revision with the successors of the control plane nodes that `node replace` has removed."""
     spec = target.spec
     notes = []
@@ -67,7 +67,8 @@ def _keep_successors(repositories: Repositories, target: Cluster, spec_yaml: str
         new = operation.successor
         names = spec.spec.control_plane.nodes
         is_later_replacement = bool(new) and operation.revision > target.revision
-        if is_later_replacement and old in names and new not in names:
+        has_returned = old in newest.spec.spec.control_plane.nodes
+        if is_later_replacement and not has_returned and old in names and new not in names:
             spec, spec_yaml = rename_control_plane_node(spec, spec_yaml, old, new)
             notes.append(f"{new} has replaced {old}, and keeps its place in spec.controlPlane.nodes.")
     return SpecSource(spec_yaml, spec, target.files, f"revision {target.revision}", tuple(notes))
