@@ -103,7 +103,7 @@ def test_plan_names_a_node_that_cannot_be_queried_for_images(
     monkeypatch.setattr("fairlead_controller.api.actions.preflight.INSPECT_TIMEOUT_SECONDS", 0.2)
     agent.deaf = True
     planned = fairlead("plan", "-f", "cluster.yaml")
-    assert planned.code == 2
+    assert planned.code == 1  # The node's preflight checks fail too.
     assert f"{HEADING}\n  lab-1  unreachable\n\n" in planned.out
 
 
@@ -205,4 +205,4 @@ def test_help_has_examples(capsys: pytest.CaptureFixture[str]) -> None:
     with suppress(SystemExit):
         main(("images", "prefetch", "--help"))
     out = capsys.readouterr().out
-    assert "Examples:\n    fairlead images prefetch -f cluster.yaml && fairlead apply -f cluster.yaml\n" in out
+    assert "Examples:\n    fairlead images prefetch && fairlead apply\n" in out

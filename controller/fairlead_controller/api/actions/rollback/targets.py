@@ -89,7 +89,7 @@ def _skip_equivalent(repositories: Repositories, newest: Cluster, number: int) -
     while number > 1 and (earlier := repositories.clusters.get(newest.name, number)):
         revision = repositories.clusters.get_revision(newest.name, number)
         assert revision is not None
-        renamed = replace(earlier, spec=_keep_successors(repositories, earlier, revision.spec_yaml).spec)
+        renamed = replace(earlier, spec=_keep_successors(repositories, newest, earlier, revision.spec_yaml).spec)
         is_identical = earlier.files == newest.files and earlier.spec == newest.spec
         if is_identical or get_content(renamed) != get_content(newest):
             break
