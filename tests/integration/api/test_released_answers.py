@@ -34,6 +34,8 @@ pytestmark = pytest.mark.slow
 
 FIRST_VERSIONS = {"fleet": (0, 1, 0), "control_plane": (0, 1, 0), "volumes": (0, 3, 0)}
 """The first release that recorded each scenario. A scenario is named after its fixture."""
+FORMER_USAGE_ERRORS = {"plan"}
+"""Commands that the releases rejected as incomplete, and that now have a default: ./cluster.yaml."""
 ID = "57b15d62ea132046c944f5e41dd2b26d04d5569dae72387b7ea5735e958afdd4"
 EVENT = {"Type": "container", "Action": "die", "Actor": {"ID": ID, "Attributes": {"name": "shop"}}, "time": 1767225600}
 DOCKER_RESPONSES: dict[str, Answer] = {
@@ -157,5 +159,6 @@ def test_released_commands_keep_exit_codes_and_json_keys(
     assert [
         f"{command}: {change}"
         for command, released in release.read_yaml("answers.yaml")[scenario].items()
+        if command not in FORMER_USAGE_ERRORS
         for change in find_breaking_changes(released, describe_result(call, command))
     ] == []
