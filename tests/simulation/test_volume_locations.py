@@ -11,6 +11,7 @@ import pytest
 from fairlead_agent.volumes.generations import write_generation
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
 from fairlead_controller.volumes import survey
+from fairlead_controller.volumes.deletion_policy import DeletionPolicy, UnusedCause
 from fairlead_controller.volumes.missing import plan_missing
 from fairlead_controller.volumes.objects import build_claim, build_volume
 from fairlead_testing.simulation.restore.scenario import run_scenario
@@ -82,6 +83,39 @@ def test_lost_volume_without_a_backup_starts_empty_only_on_request(simulate, has
         user.fleet.may_go_back = True
 
     simulate(test, has_log=has_log)
+
+
+def test_volume_that_starts_empty_never_expires_the_backups_in_a_detached_bucket(simulate):
+    async def test(user):
+        await user.start_volume_backup()
+        original = await user.finish_volume()
+        bucket = user.fleet.controller.bucket
+        user.fleet.controller.bucket = None
+        await user.forget("lab-2")
+        await user.fleet.advance_time(120.0)
+        planner = await user.manager.open_planner(CLUSTER, False)
+        [group], _ = await plan_missing(planner, ignores_unreachable=True, empty_claims=[CLAIM])
+        assert group[0].starts_empty
+        await user.submit(group)
+        await user.wait_for_volume_operations()
+        (user.get_node("lab-1").resolve(VOLUME_PATH) / DATA_FILE).touch()
+        user.fleet.may_go_back = True
+
+        user.fleet.controller.bucket = bucket
+        await user.start_volume_backup()
+        latest = await user.finish_volume()
+
+        inventory = (await user.open_planner()).inventory
+        backups = {record.path: [backup.id for backup in record.backups] for record in inventory.repositories}
+        assert latest.repository != original.repository, "retention applies to one repository"
+        assert backups == {original.repository: [original.backup.id], latest.repository: [latest.backup.id]}
+        policy = DeletionPolicy(CLUSTER, True, inventory, latest.lineage, 0.0, 0.0)
+        causes = {record.path: policy.find_cause(record) for record in inventory.repositories}
+        assert causes == {original.repository: UnusedCause.EARLIER_VOLUME, latest.repository: None}
+        [restore] = await (await user.open_planner()).plan_restore(CLAIM, original.backup.id)
+        assert restore.repository == original.repository
+
+    simulate(test)
 
 
 def list_recoveries(user):

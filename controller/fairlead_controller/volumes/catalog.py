@@ -14,6 +14,7 @@ from fairlead_controller.model.backups.volumes import (
     Volume,
     VolumeRepository,
 )
+from fairlead_controller.volumes.objects import get_reset_id
 from fairlead_wire.errors import Invalid, Missing
 
 RECORD_NAME = "fairlead.json.enc"
@@ -23,10 +24,13 @@ _log = structlog.get_logger(__name__)
 
 
 def get_repository_path(cluster: str, volume: Volume, lineage: str) -> str:
-    """Return a volume's repository. A restored controller starts its own, because the original may still run."""
-    return f"volumes/{cluster}/" + "_".join(
-        filter(None, (volume.claim.replace("/", "_")[:180], volume.name[:63], lineage))
-    )
+    """Return a volume's repository. A restored controller starts its own, because the original may still run.
+
+    An emptied volume also starts its own, so that its backups cannot expire those of the lost contents.
+    """
+    reset_id = get_reset_id(volume)
+    name = f"{volume.name[:50]}-{reset_id}" if reset_id else volume.name[:63]
+    return f"volumes/{cluster}/" + "_".join(filter(None, (volume.claim.replace("/", "_")[:180], name, lineage)))
 
 
 def derive_password(bucket: FleetBucket, repository: str) -> str:

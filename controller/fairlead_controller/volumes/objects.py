@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Container, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -24,8 +25,11 @@ from fairlead_wire.protocol.volumes import VOLUME_DIRECTORY
 
 MODE_ANNOTATION = "fairlead.dev/backup"
 COMMAND_ANNOTATION, CONTAINER_ANNOTATION = "fairlead.dev/pre-backup-command", "fairlead.dev/pre-backup-container"
+RESET_ANNOTATION = "fairlead.dev/emptied-by"
+"""On a PersistentVolume: the ID of the last operation that replaced its lost contents with an empty directory."""
 PROBE_MARGIN_SECONDS = 1
 """The time that a thawed pod gets to respond."""
+_OPERATION_ID = re.compile("[0-9a-f]{12}")
 _SELECTED_NODE = "local.path.provisioner/selected-node"
 _PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 _BINDING_PREFIXES = ("pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/")
@@ -76,6 +80,12 @@ def parse_volumes(volumes: Iterable[Object], claims: Iterable[Object]) -> Iterat
                     item for item in get_annotations(claim).items() if not item[0].startswith(_BINDING_PREFIXES)
                 ),
             )
+
+
+def get_reset_id(volume: Volume) -> str:
+    """Return the ID of the operation that last emptied a volume, or an empty string. Users can edit the annotation."""
+    value: str = get_annotations(json.loads(volume.manifest)).get(RESET_ANNOTATION, "")
+    return value if _OPERATION_ID.fullmatch(value) else ""
 
 
 def parse_namespace(namespace: Object) -> Namespace:

@@ -19,7 +19,14 @@ from fairlead_controller.plan.operations.restore.volumes import Object, get_volu
 from fairlead_controller.plan.operations.volumes import get_volume_settings, has_new_holes
 from fairlead_controller.volumes.cluster_access import VOLUMES_PATH, ClusterAccess, get_claim_path
 from fairlead_controller.volumes.concurrency import run_together
-from fairlead_controller.volumes.objects import VolumeUser, build_claim, build_volume, parse_users, parse_volumes
+from fairlead_controller.volumes.objects import (
+    RESET_ANNOTATION,
+    VolumeUser,
+    build_claim,
+    build_volume,
+    parse_users,
+    parse_volumes,
+)
 from fairlead_controller.volumes.repository import DISCARD_TIMEOUT_SECONDS, ResticRepository
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.kubernetes.object_fields import get_field
@@ -249,6 +256,9 @@ class PhaseRunner:
         ):
             raise _build_lost_copy_error(node)
         await self._point_claim_to(operation.target)  # a restore of etcd can have reverted the binding
+        if operation.starts_empty:
+            patch = {"metadata": {"annotations": {RESET_ANNOTATION: operation.id}}}
+            await self.access.request("PATCH", f"{VOLUMES_PATH}/{operation.target.name}", patch)
 
     async def _ensure_copy_is_verified(self, operation: VolumeOperation) -> None:
         """Restore a copy again if version 0.3.0 staged it. Raises `Missing`, which rolls back, if that fails."""

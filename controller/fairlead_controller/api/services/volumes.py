@@ -181,7 +181,7 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         if not has_bucket:
             return [
                 "The fleet has no S3 storage, so only the nodes were searched. If a bucket has backups, run "
-                "`fairlead backup set-s3` first. Later backups of an empty volume would gradually replace them."
+                "`fairlead backup set-s3` first."
             ]
         catalog = await self._manager.require_catalog()
         return [

@@ -1120,8 +1120,8 @@ class UnusedVolumeBackups(_message.Message):
     volume: _builtins.str
     """The name of the PersistentVolume that was backed up."""
     cause: _builtins.str
-    """One of `deleted-cluster`, `deleted-claim`, `earlier-volume` (the PVC was recreated), `damaged`, and `superseded` (a
-    restored controller uses another repository).
+    """One of `deleted-cluster`, `deleted-claim`, `earlier-volume` (the PVC was recreated or emptied), `damaged`, and
+    `superseded` (a restored controller uses another repository).
     """
     repository: _builtins.str
     """The URL of the repository, for `restic --repo`."""

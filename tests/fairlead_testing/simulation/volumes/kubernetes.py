@@ -55,6 +55,8 @@ class FakeKubernetes:
             item["metadata"]["deletionTimestamp"] = "now"
         elif method == "PATCH" and "deletionTimestamp" in item["metadata"]:
             del self.objects[resource][name]
+        elif method == "PATCH":
+            item["metadata"].setdefault("annotations", {}).update(body["metadata"].get("annotations", {}))
         return 200, item
 
     def bind_claims(self) -> None:
