@@ -13,7 +13,7 @@ from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
 from fairlead_controller.volumes import survey
 from fairlead_controller.volumes.deletion_policy import DeletionPolicy, UnusedCause
 from fairlead_controller.volumes.missing import plan_missing
-from fairlead_controller.volumes.objects import build_claim, build_volume
+from fairlead_controller.volumes.objects import RESET_ANNOTATION, build_claim, build_volume
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.user import CLUSTER
 from fairlead_testing.simulation.volumes.fleet import VOLUME_PATH
@@ -114,6 +114,17 @@ def test_volume_that_starts_empty_never_expires_the_backups_in_a_detached_bucket
         assert causes == {original.repository: UnusedCause.EARLIER_VOLUME, latest.repository: None}
         [restore] = await (await user.open_planner()).plan_restore(CLAIM, original.backup.id)
         assert restore.repository == original.repository
+
+        for volume in user.fleet.kubernetes.objects[VOLUMES].values():  # as after an etcd restore
+            del volume["metadata"]["annotations"][RESET_ANNOTATION]
+        assert (await user.plan_backup())[0].repository == latest.repository
+        policy = replace(policy, inventory=(await user.open_planner()).inventory)
+        assert {record.path: policy.find_cause(record) for record in inventory.repositories} == causes
+
+        await user.submit([restore])
+        await user.wait_for_volume_operations()
+        restored = await (await user.manager.require_catalog()).read(original.repository)
+        assert restored.backups[0].restored_generation == restore.installed_generation > 0
 
     simulate(test)
 

@@ -14,7 +14,6 @@ from fairlead_controller.model.backups.volumes import (
     Volume,
     VolumeRepository,
 )
-from fairlead_controller.volumes.objects import get_reset_id
 from fairlead_wire.errors import Invalid, Missing
 
 RECORD_NAME = "fairlead.json.enc"
@@ -28,8 +27,7 @@ def get_repository_path(cluster: str, volume: Volume, lineage: str) -> str:
 
     An emptied volume also starts its own, so that its backups cannot expire those of the lost contents.
     """
-    reset_id = get_reset_id(volume)
-    name = f"{volume.name[:50]}-{reset_id}" if reset_id else volume.name[:63]
+    name = f"{volume.name[:50]}-{volume.reset_id}" if volume.reset_id else volume.name[:63]
     return f"volumes/{cluster}/" + "_".join(filter(None, (volume.claim.replace("/", "_")[:180], name, lineage)))
 
 

@@ -11,7 +11,6 @@ from fairlead_controller.model.backups.volumes import VolumeInventory, VolumeOpe
 from fairlead_controller.plan.status.fleet_concerns import MAX_BACKUP_AGE_SECONDS
 from fairlead_controller.volumes.catalog import get_repository_path
 from fairlead_controller.volumes.damage import choose_repository, list_repository_paths
-from fairlead_controller.volumes.objects import get_reset_id
 from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
@@ -50,7 +49,7 @@ class DeletionPolicy:
         if not volume_name:
             return UnusedCause.DELETED_CLAIM
         current = self.inventory.find_volume(record.volume.claim)
-        was_emptied = current is not None and get_reset_id(current) != get_reset_id(record.volume)
+        was_emptied = current is not None and current.reset_id not in ("", record.volume.reset_id)
         if volume_name != record.volume.name or was_emptied:
             return UnusedCause.EARLIER_VOLUME
         if not self._is_own(record):

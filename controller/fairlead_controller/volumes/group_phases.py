@@ -125,7 +125,11 @@ class GroupRunner:
 async def _record_restore(runner: PhaseRunner) -> None:
     """Keep the loss of the node from bringing back rejected contents. The next backup has the same effect."""
     operation = runner.operation
-    own_paths = list_repository_paths(get_repository_path(operation.cluster, operation.target, operation.lineage))
+    own_paths = [
+        path
+        for volume in (operation.target, replace(operation.target, reset_id=""))
+        for path in list_repository_paths(get_repository_path(operation.cluster, volume, operation.lineage))
+    ]
     if operation.action not in (VolumeAction.RESTORE, VolumeAction.UNDO) or operation.repository not in own_paths:
         return
     if operation.starts_empty:  # the volume has no repository

@@ -30,6 +30,7 @@ from fairlead_controller.model.backups.volumes import (
     VolumeInventory,
     VolumeOperation,
     VolumePhase,
+    recall_resets,
 )
 from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
@@ -95,8 +96,10 @@ class VolumeManager:
         """Return a cluster's last listing with its current operations. This contacts neither a node nor the bucket."""
         operations = await self._deps.store.read(lambda stored: stored.volume_operations.all(cluster))
         repositories = self._catalog.list_cached(cluster) if self._catalog else ()
+        listing = self._listings.get(cluster, VolumeInventory())
         inventory = replace(
-            self._listings.get(cluster, VolumeInventory()),
+            listing,
+            volumes=recall_resets(listing.volumes, repositories),
             repositories=repositories,
             operations=operations,
             directories=self._usage.list_directories(cluster),

@@ -79,12 +79,13 @@ def parse_volumes(volumes: Iterable[Object], claims: Iterable[Object]) -> Iterat
                 annotations=tuple(
                     item for item in get_annotations(claim).items() if not item[0].startswith(_BINDING_PREFIXES)
                 ),
+                reset_id=_parse_reset_id(volume),
             )
 
 
-def get_reset_id(volume: Volume) -> str:
+def _parse_reset_id(volume: Object) -> str:
     """Return the ID of the operation that last emptied a volume, or an empty string. Users can edit the annotation."""
-    value: str = get_annotations(json.loads(volume.manifest)).get(RESET_ANNOTATION, "")
+    value: str = get_annotations(volume).get(RESET_ANNOTATION, "")
     return value if _OPERATION_ID.fullmatch(value) else ""
 
 
@@ -214,7 +215,7 @@ def derive_volume(original: Volume, claim: str, uid: str, cluster: Cluster) -> V
     manifest["metadata"] = {
         "annotations": {key: value for key, value in get_annotations(manifest).items() if key == _PROVISIONED_BY}
     }
-    volume = replace(original, claim=claim, name=f"pvc-{uid}", path=path, manifest=json.dumps(manifest))
+    volume = replace(original, claim=claim, name=f"pvc-{uid}", path=path, manifest=json.dumps(manifest), reset_id="")
     return volume if claim == original.claim else replace(volume, labels=(), annotations=())
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from posixpath import split
@@ -51,6 +52,8 @@ class Volume:
     """The claim's annotations, except for those that describe its binding."""
     namespace_uid: str = ""
     """Set only in a cluster with tenants."""
+    reset_id: str = ""
+    """The ID of the last operation that replaced lost contents with an empty directory."""
 
     @property
     def namespace(self) -> str:
@@ -181,6 +184,22 @@ class VolumeRepository:
     def mark_checked(self) -> VolumeRepository:
         """Return the record after a successful `restic check`, which covers the structure of every backup."""
         return replace(self, backups=tuple(replace(item, awaits_check=False) for item in self.backups))
+
+
+def recall_resets(volumes: Iterable[Volume], repositories: Iterable[VolumeRepository]) -> tuple[Volume, ...]:
+    """Return the volumes with their newest `reset_id`. An etcd restore can remove or outdate that annotation."""
+    resets: dict[tuple[str, str], list[str]] = {}
+    emptied = (record for record in repositories if record.volume.reset_id)
+    for record in sorted(emptied, key=lambda item: max((backup.generation for backup in item.backups), default=0)):
+        resets.setdefault((record.volume.claim, record.volume.name), []).append(record.volume.reset_id)
+
+    def recall_reset(volume: Volume) -> Volume:
+        known = resets.get((volume.claim, volume.name))
+        if known and volume.reset_id in ("", *known):
+            return replace(volume, reset_id=known[-1])
+        return volume
+
+    return tuple(map(recall_reset, volumes))
 
 
 @dataclass(frozen=True)
