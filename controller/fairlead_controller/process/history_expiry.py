@@ -16,7 +16,7 @@ from fairlead_controller.model.operation import Operation, OperationState, find_
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.status.causes import MOVE_BEGUN
-from fairlead_controller.store.port import RECENT_OPERATIONS, Repositories, RevisionSummary
+from fairlead_controller.store.port import ALL_OPERATIONS, RECENT_OPERATIONS, Repositories, RevisionSummary
 
 DAY_SECONDS = 24 * 3600.0
 RETENTION_SECONDS = 90 * DAY_SECONDS
@@ -28,14 +28,13 @@ MAX_MOVES = 500_000
 AUDIT_RETENTION_SECONDS = 400 * DAY_SECONDS
 MIN_AUDIT_LINES = 100_000
 """The audit log has no maximum count, because a user could then erase entries by sending many requests."""
-_ALL_ROWS = 2**31 - 1
 
 
 def expire_cluster_history(repositories: Repositories, name: str, now: float) -> int:
     """Delete the expired revisions and operations of an existing or deleted cluster, and return their number."""
     before = now - RETENTION_SECONDS
     cluster = repositories.clusters.get(name)
-    operations = repositories.operations.all(name, limit=_ALL_ROWS)
+    operations = repositories.operations.all(name, limit=ALL_OPERATIONS)
     replaced_nodes = repositories.operations.list_nodes_with_failed_replacement()
     operation_ids = list(_iter_expired_operations(cluster, operations, replaced_nodes, before))
     repositories.operations.remove_many(operation_ids)

@@ -39,6 +39,8 @@ from fairlead_wire.security.audit_chain import AuditLine
 T = TypeVar("T")
 RECENT_OPERATIONS = 100
 """Decisions read this many of a cluster's newest operations, which therefore never expire."""
+ALL_OPERATIONS = 2**31 - 1
+"""A page size that selects every stored operation."""
 
 
 @dataclass(frozen=True)

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.replacement_spec import rename_control_plane_node
 from fairlead_controller.api.actions.restore.versions import build_revision
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.desired.helm_releases import omit_helm_release_files
 from fairlead_controller.plan.operations.conflicts import Request
@@ -19,7 +21,7 @@ from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.required_images import list_required_images
 from fairlead_controller.plan.validation.component_options import SchemaLookup
 from fairlead_controller.spec.source import SpecSource
-from fairlead_controller.store.port import Repositories
+from fairlead_controller.store.port import ALL_OPERATIONS, Repositories
 from fairlead_controller.wiring.ports import FleetImages
 from fairlead_wire.errors import Missing, Problem, Refused
 from fairlead_wire.images.build_tags import has_build_tag
@@ -37,7 +39,8 @@ class RollbackTarget:
 def read_target(repositories: Repositories, name: str, number: int, schemas: SchemaLookup) -> RollbackTarget:
     """Return a cluster's revision by number, or the default target for 0. Raises `Missing` or `Refused`."""
     newest = require_active_cluster(repositories, name, Request.CONTROL)
-    number = number or _skip_equivalent(repositories, newest, choose_default_revision(newest))
+    replacements = _list_replacements(repositories, name)
+    number = number or _skip_equivalent(repositories, replacements, newest, choose_default_revision(newest))
     is_earlier = 0 < number < newest.revision
     target = repositories.clusters.get(name, number) if is_earlier else None
     revision = repositories.clusters.get_revision(name, number) if is_earlier else None
@@ -54,24 +57,37 @@ def read_target(repositories: Repositories, name: str, number: int, schemas: Sch
         # Changes that have passed the upgrade, such as the removal of a user, are not part of it.
         merged, spec_yaml = build_revision(repositories, newest, target, schemas)
         target = replace(merged, revision=number)
-    source = _keep_successors(repositories, newest, target, spec_yaml)
+    source = _keep_successors(replacements, newest, target, spec_yaml)
     return RollbackTarget(replace(target, spec=source.spec), source)
 
 
-def _keep_successors(repositories: Repositories, newest: Cluster, target: Cluster, spec_yaml: str) -> SpecSource:
+def _list_replacements(repositories: Repositories, name: str) -> list[Operation]:
+    """Return a cluster's node replacements, oldest first. Those before a deletion belong to an earlier cluster."""
+    operations = repositories.operations.all(name, limit=ALL_OPERATIONS)
+    own = takewhile(lambda operation: operation.kind is not OperationKind.DELETE, operations)
+    return [operation for operation in own if operation.successor][::-1]
+
+
+def _keep_successors(replacements: Sequence[Operation], newest: Cluster, target: Cluster, spec_yaml: str) -> SpecSource:
     """Return an earlier revision with the successors of the control plane nodes that `node replace` has removed."""
     spec = target.spec
-    notes = []
-    for operation in reversed(repositories.operations.all(target.name)):
+    later = [operation for operation in replacements if operation.revision > target.revision]
+    for index, operation in enumerate(later):
         old = operation.node
         new = operation.successor
         names = spec.spec.control_plane.nodes
-        is_later_replacement = bool(new) and operation.revision > target.revision
-        has_returned = old in newest.spec.spec.control_plane.nodes
-        if is_later_replacement and not has_returned and old in names and new not in names:
+        # A node that replaces another node later takes that node's place, and not its own former place.
+        following = next((item for item in later[index + 1 :] if old in (item.node, item.successor)), None)
+        is_reused = following is not None and following.successor == old
+        has_returned = old in newest.spec.spec.control_plane.nodes and not is_reused
+        if not has_returned and old in names and new not in names:
             spec, spec_yaml = rename_control_plane_node(spec, spec_yaml, old, new)
-            notes.append(f"{new} has replaced {old}, and keeps its place in spec.controlPlane.nodes.")
-    return SpecSource(spec_yaml, spec, target.files, f"revision {target.revision}", tuple(notes))
+    notes = tuple(
+        f"{new} has replaced {old}, and keeps its place in spec.controlPlane.nodes."
+        for old, new in zip(target.spec.spec.control_plane.nodes, spec.spec.control_plane.nodes, strict=True)
+        if old != new
+    )
+    return SpecSource(spec_yaml, spec, target.files, f"revision {target.revision}", notes)
 
 
 def choose_default_revision(cluster: Cluster) -> int:
@@ -80,7 +96,9 @@ def choose_default_revision(cluster: Cluster) -> int:
     return rolling.upgrade.previous_revision if rolling else cluster.revision - 1
 
 
-def _skip_equivalent(repositories: Repositories, newest: Cluster, number: int) -> int:
+def _skip_equivalent(
+    repositories: Repositories, replacements: Sequence[Operation], newest: Cluster, number: int
+) -> int:
     """Return the revision before those that differ from the newest only by a Helm retry or a node replacement."""
 
     def get_content(cluster: Cluster) -> tuple[object, ...]:
@@ -89,7 +107,7 @@ def _skip_equivalent(repositories: Repositories, newest: Cluster, number: int) -
     while number > 1 and (earlier := repositories.clusters.get(newest.name, number)):
         revision = repositories.clusters.get_revision(newest.name, number)
         assert revision is not None
-        renamed = replace(earlier, spec=_keep_successors(repositories, newest, earlier, revision.spec_yaml).spec)
+        renamed = replace(earlier, spec=_keep_successors(replacements, newest, earlier, revision.spec_yaml).spec)
         is_identical = earlier.files == newest.files and earlier.spec == newest.spec
         if is_identical or get_content(renamed) != get_content(newest):
             break
