@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import yaml
 
-from fairlead.api.v1 import clusters_pb2, concerns_pb2, volumes_pb2
+from fairlead.api.v1 import clusters_pb2, concerns_pb2, snapshots_pb2, volumes_pb2
 from fairlead_cli.commands import backup_now, backups
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
 from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
 from fairlead_testing.controller.volume_world import DATA, World
-from fairlead_wire.errors import Refused
+from fairlead_wire.errors import FairleadError, Refused
 
 BACKUP = ControllerBackup("s3://bucket/fleet/controller/1.db.enc", 1000.0)
 
@@ -225,3 +225,23 @@ def test_set_s3_reports_the_test_first(controller_backups, fairlead, monkeypatch
     fairlead("backup", "set-s3", "s3://bucket", "--access-key-id", "id", "--secret-key-file", str(secret))
     assert "test passed" in printed[0]
     assert "s3://bucket" in printed[1]
+
+
+def test_s3_copy_that_the_verification_discards_is_awaited(monkeypatch):
+    monkeypatch.setattr(backup_now, "POLL_SECONDS", 0.0)
+    monkeypatch.setattr(backup_now, "run_with_client", lambda *_: clusters_pb2.Cluster())
+    discarded = snapshots_pb2.Snapshot(name="snapshots/lab-1", copies=[{"location": "controller"}])
+    uploaded = snapshots_pb2.Snapshot(name=discarded.name, copies=[*discarded.copies, {"location": "s3"}])
+
+    def create(listed):
+        responses = [
+            snapshots_pb2.CreateSnapshotResponse(snapshot=uploaded),
+            snapshots_pb2.VerifySnapshotResponse(snapshot=discarded),
+            snapshots_pb2.ListSnapshotsResponse(snapshots=[listed]),
+        ]
+        return backup_now._create_snapshot(Mock(call=Mock(side_effect=responses)), "lab", has_s3=True)
+
+    assert "S3" in create(uploaded).message
+    monkeypatch.setattr(backup_now, "UPLOAD_TIMEOUT_SECONDS", 0.0)
+    with pytest.raises(FairleadError, match="is not in S3"):
+        create(discarded)
