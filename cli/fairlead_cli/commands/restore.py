@@ -250,6 +250,8 @@ def run_restore(run: OperationRun, request: Request, yes: str, dry_run: bool, vo
         if preview is not None:
             request.validate_only, request.preview_token = False, preview.token
             response = _send(run, request)
+            for note in response.notes:
+                print_err(note)
         operation = run.follow(response.operation, may_fail=getattr(response, "aborts", False))
     if operation.state == operations_pb2.OPERATION_STATE_FAILED:
         text = f"==> Aborted the operation. Cluster {cluster} has its previous data."

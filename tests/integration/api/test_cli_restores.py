@@ -7,10 +7,13 @@ import io
 import json
 from pathlib import Path
 from typing import Any, NoReturn
+from unittest.mock import AsyncMock
 
 import pytest
 
 from fairlead_cli.framework import operation as flow
+from fairlead_controller.api.actions import accept_changes
+from fairlead_controller.api.actions.node_backup import NOT_BACKED_UP
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, run_restorable_cluster
@@ -112,3 +115,14 @@ def test_recover_names_the_lost_nodes(fairlead: Run, beside: ThreadedServer) -> 
 @pytest.mark.usefixtures("lab")
 def test_restore_accepts_the_name_from_json_output(fairlead: Run) -> None:
     assert fairlead("snapshot", "restore", f"snapshots/{SNAPSHOT}", "--dry-run").code == 0
+
+
+def test_restore_and_undo_warn_if_a_revocation_has_no_backup(
+    lab: RestorableCluster, fairlead: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(accept_changes, "revoke_former_members", lambda *_: ("former-member",))
+    monkeypatch.setattr(accept_changes, "wait_for_node_backup", AsyncMock(return_value=[NOT_BACKED_UP]))
+    restored = fairlead(*RESTORE, "--yes", "lab")
+    lab.server.ahead += 2  # Snapshot names have a resolution of one second.
+    undone = fairlead("snapshot", "undo", "lab", "--yes", "lab")
+    assert [(result.code, result.err.count(NOT_BACKED_UP)) for result in (restored, undone)] == [(0, 1), (0, 1)]

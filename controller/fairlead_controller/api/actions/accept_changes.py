@@ -182,13 +182,19 @@ class ChangeAcceptor:
 
     async def submit(self, deps: ApiDependencies, transaction: Callable[[Repositories], AcceptedChange]) -> Operation:
         """Run a transaction once for each request ID, wake the reconciler, and return the change's operation."""
+        operation, _ = await self.submit_with_notes(deps, transaction)
+        return operation
+
+    async def submit_with_notes(
+        self, deps: ApiDependencies, transaction: Callable[[Repositories], AcceptedChange]
+    ) -> tuple[Operation, list[str]]:
+        """Like `submit`, but also return the warnings. A change that stores a revision must use this method."""
         accepted: AcceptedChange = await mutations.commit_change(
             deps,
             lambda repositories: self.find_previous_result(repositories) or transaction(repositories),
             partial(notify_accepted, deps),
         )
-        await back_up_ended_access(deps, accepted)
-        return accepted.operation
+        return accepted.operation, await back_up_ended_access(deps, accepted)
 
     def _reapply_revision(self, repositories: Repositories, plan: Plan) -> AcceptedChange:
         """Accept a repeated apply of a cluster's unchanged spec, without storing a new revision.

@@ -33,7 +33,7 @@ class RestoreService(restores_pb2_grpc.RestoreServiceServicer):
         )
         result = await self._restorer.restore(snapshot, cluster, options)
         return restores_pb2.RestoreSnapshotResponse(
-            operation=await self._load_operation(result), preview=result.preview
+            operation=await self._load_operation(result), preview=result.preview, notes=result.notes
         )
 
     async def RecoverCluster(
@@ -42,7 +42,9 @@ class RestoreService(restores_pb2_grpc.RestoreServiceServicer):
         """Start recovering a cluster from quorum loss, or preview that with `validate_only`."""
         options = RequestOptions(request.validate_only, request.request_id, request.preview_token)
         result = await self._restorer.recover(parse_resource_name(CLUSTERS, request.cluster, "cluster"), options)
-        return restores_pb2.RecoverClusterResponse(operation=await self._load_operation(result), preview=result.preview)
+        return restores_pb2.RecoverClusterResponse(
+            operation=await self._load_operation(result), preview=result.preview, notes=result.notes
+        )
 
     async def ConfirmRestore(
         self, request: restores_pb2.ConfirmRestoreRequest, context: Any
@@ -58,7 +60,10 @@ class RestoreService(restores_pb2_grpc.RestoreServiceServicer):
         options = RequestOptions(request.validate_only, request.request_id, request.preview_token)
         result = await self._restorer.undo(parse_resource_name(CLUSTERS, request.cluster, "cluster"), options)
         return restores_pb2.UndoRestoreResponse(
-            operation=await self._load_operation(result), preview=result.preview, aborts=result.aborts
+            operation=await self._load_operation(result),
+            preview=result.preview,
+            notes=result.notes,
+            aborts=result.aborts,
         )
 
     async def _load_operation(self, result: RestoreResult) -> operations_pb2.Operation | None:

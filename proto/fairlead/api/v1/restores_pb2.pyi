@@ -244,6 +244,7 @@ class RestoreSnapshotResponse(_message.Message):
 
     OPERATION_FIELD_NUMBER: _builtins.int
     PREVIEW_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def operation(self) -> _operations_pb2.Operation:
         """The operation. With `validate_only`, it is set only if a restore of this snapshot is already running."""
@@ -252,15 +253,20 @@ class RestoreSnapshotResponse(_message.Message):
     def preview(self) -> Global___RestorePreview:
         """The effects of the restore. Set only with `validate_only`, if `operation` is unset."""
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Warnings, for example that no other server has a backup of a user's revocation yet."""
+
     def __init__(
         self,
         *,
         operation: _operations_pb2.Operation | None = ...,
         preview: Global___RestorePreview | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "preview", b"preview"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["notes", b"notes", "operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -308,6 +314,7 @@ class RecoverClusterResponse(_message.Message):
 
     OPERATION_FIELD_NUMBER: _builtins.int
     PREVIEW_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def operation(self) -> _operations_pb2.Operation:
         """The operation. With `validate_only`, it is set only if a recovery is already running."""
@@ -316,15 +323,20 @@ class RecoverClusterResponse(_message.Message):
     def preview(self) -> Global___RestorePreview:
         """The effects of the recovery. Set only with `validate_only`, if `operation` is unset."""
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Warnings, for example that no other server has a backup of a user's revocation yet."""
+
     def __init__(
         self,
         *,
         operation: _operations_pb2.Operation | None = ...,
         preview: Global___RestorePreview | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "preview", b"preview"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["notes", b"notes", "operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -419,6 +431,7 @@ class UndoRestoreResponse(_message.Message):
     OPERATION_FIELD_NUMBER: _builtins.int
     PREVIEW_FIELD_NUMBER: _builtins.int
     ABORTS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     aborts: _builtins.bool
     """Whether the request aborts an operation before its point of no return, which leaves the etcd data unchanged."""
     @_builtins.property
@@ -433,16 +446,21 @@ class UndoRestoreResponse(_message.Message):
         `cluster`, `token` and `effects`.
         """
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Warnings, for example that no other server has a backup of a user's revocation yet."""
+
     def __init__(
         self,
         *,
         operation: _operations_pb2.Operation | None = ...,
         preview: Global___RestorePreview | None = ...,
         aborts: _builtins.bool = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "operation", b"operation", "preview", b"preview"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "notes", b"notes", "operation", b"operation", "preview", b"preview"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

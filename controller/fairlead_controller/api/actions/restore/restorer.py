@@ -65,6 +65,7 @@ class RestoreResult:
     operation: Operation | None = None
     preview: restores_pb2.RestorePreview | None = None
     aborts: bool = False
+    notes: tuple[str, ...] = ()
 
 
 class Restorer:
@@ -184,7 +185,8 @@ class Restorer:
         _check_token(options, planned.token)
         acceptor = ChangeAcceptor(self._deps.clock, options.request_id)
         store = partial(acceptance.store_restore, acceptor=acceptor, planned=planned, event_kind=event_kind)
-        return RestoreResult(await acceptor.submit(self._deps, store))
+        operation, notes = await acceptor.submit_with_notes(self._deps, store)
+        return RestoreResult(operation, notes=tuple(notes))
 
     async def _find_verifying_restore(
         self, state: ClusterState, record: SnapshotRecord | None
