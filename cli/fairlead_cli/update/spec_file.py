@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import stat
 from collections.abc import Callable, Collection, Iterator
@@ -9,8 +10,9 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
+from fairlead_cli.render.console import print_err
 from fairlead_controller.offline.specs import parse_stored_text, read_name_and_version
-from fairlead_wire.errors import FairleadError
+from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.util.atomic_files import replace_file
 from fairlead_wire.util.text_files import decode_text, read_limited
 
@@ -44,17 +46,41 @@ def write_control_plane_node(path: Path, cluster: str, old: str, new: str, names
 
 
 def _edit_file(path: Path, old: str, new: str, is_current: Callable[[str], bool]) -> bool:
-    """Replace the one occurrence of a text that makes a spec current, and return whether it is current now."""
-    with suppress(FairleadError, OSError):
+    """Replace the one occurrence of a text that makes a spec current, and return whether it is current now.
+
+    If it is not, the cause is printed. The caller prints the change that the user must make instead.
+    """
+    try:
         with path.open("rb") as file:
             content = read_limited(file, str(path))
         if is_current(decode_text(content, "the spec", "#")):
             return True
         for edited in islice(_replace_each(content, old, new), MAX_OCCURRENCES):
             if is_current(decode_text(edited, "the spec", "#")):
-                replace_file(path.resolve(), edited, stat.S_IMODE(path.stat().st_mode))
+                _rewrite(path.resolve(), edited)
                 return True
+        cause = "The file is invalid, or differs from the cluster's spec."
+    except FairleadError as error:
+        cause = error.message
+    except OSError as error:
+        cause = f"{error.strerror}."
+    print_err(f"Cannot update {path}: {cause}")
     return False
+
+
+def _rewrite(path: Path, content: bytes) -> None:
+    """Atomically replace a file's content, and keep its mode and owner. Raises `Refused` or `OSError`."""
+    status = path.stat()
+    if not status.st_mode & stat.S_IWUSR:  # a rename ignores the file's mode
+        raise Refused("The file is read-only.")
+    mode = stat.S_IMODE(status.st_mode)
+    owner = None
+    if hasattr(os, "fchown"):
+        if os.geteuid() not in (0, status.st_uid):
+            raise Refused("The file belongs to another user.")
+        if os.geteuid() == 0 or status.st_gid in os.getgroups():
+            owner = (status.st_uid, status.st_gid)
+    replace_file(path, content, mode, owner)
 
 
 def _replace_each(content: bytes, old: str, new: str) -> Iterator[bytes]:
