@@ -95,8 +95,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "deletes their emptyDir data, and a pod without a Deployment or another controller does not return)",
     },
     Edition.APPLICATION_UPTIME: {
-        "kube-controller-manager": "marks a silent node NotReady after 20 seconds instead of 50",
-        "kube-scheduler": "spreads a workload's replicas over nodes, even if one node has more free resources",
+        "kube-controller-manager": "uses another API server while the local one restarts, and marks a silent node "
+        "NotReady after 20 seconds instead of 50 (not on Kubernetes 1.36 with one control plane node)",
+        "kube-scheduler": "uses another API server while the local one restarts, and spreads a workload's replicas "
+        "over nodes, even if one node has more free resources",
         "kubelet": "reports every 5 seconds instead of 10, pulls up to 3 images at a time, and with the reserves "
         "add-on reserves up to 512 MiB more memory (320 MiB on workers), so that a leaking pod cannot stall the node",
         "kube-apiserver": "lets new pods stay on a failed node for 30 seconds instead of 300, and collects garbage "

@@ -7,15 +7,13 @@ from __future__ import annotations
 
 from functools import lru_cache
 
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import paths, ports
+from fairlead_controller.plan.catalog import CONTROLLER_MANAGER, SCHEDULER
 from fairlead_controller.plan.desired import certificates
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_config
 from fairlead_wire.protocol.assignment import FileSpec
-
-LOCAL_APISERVER = ports.format_url(ports.LOCALHOST, ports.APISERVER)
-"""For kube-controller-manager and kube-scheduler, which must not be newer than the API server that they use."""
-ANY_APISERVER = ports.format_url(ports.LOCALHOST, ports.API_PROXY)
 
 
 def get_path(component: str) -> str:
@@ -23,8 +21,15 @@ def get_path(component: str) -> str:
     return f"{paths.get_config_dir(component)}/kubeconfig"
 
 
-def build_kubeconfig(component: str, node: NodeContext, server: str = ANY_APISERVER) -> FileSpec:
-    """Build the kubeconfig file of a component."""
+def build_kubeconfig(component: str, node: NodeContext) -> FileSpec:
+    """Build the kubeconfig file of a component, which reaches the API servers through api-proxy.
+
+    A client that depends on one API server backs off further with each of its restarts. The controller manager then
+    misses the nodes' heartbeats, and marks healthy nodes NotReady. The version skew policy holds with any API server,
+    because an upgrade replaces all of them first.
+    """
+    is_direct = component in (CONTROLLER_MANAGER, SCHEDULER) and node.edition < Edition.APPLICATION_UPTIME
+    server = ports.format_url(ports.LOCALHOST, ports.APISERVER if is_direct else ports.API_PROXY)
     return _render_kubeconfig(component, node.cluster.cluster.name, server)
 
 

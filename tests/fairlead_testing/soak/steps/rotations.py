@@ -69,8 +69,12 @@ def rotate_cluster_cas(soak: Soak) -> None:
 
 
 def rotate_encryption_key(soak: Soak) -> None:
-    """Rotate the key of the Secrets. A snapshot must contain them only under the new key."""
+    """Rotate the key of the Secrets. A snapshot must contain them only under the new key.
+
+    Each API server restarts three times within a minute. No node may be NotReady because of that.
+    """
     old_ids = _read_key_ids(soak)
+    ready_since = _read_ready_transitions(soak)
     soak.user.run(f"fairlead secrets rotate-key {CLUSTER} --yes {CLUSTER}")
     [new_id] = _read_key_ids(soak)
     assert new_id not in old_ids
@@ -81,6 +85,7 @@ def rotate_encryption_key(soak: Soak) -> None:
     exported.unlink()
     assert get_value_prefix(new_id) in content
     assert PASSWORD.encode() not in content
+    assert _read_ready_transitions(soak) == ready_since
 
 
 def reissue_node_certificates(soak: Soak) -> None:
@@ -110,6 +115,10 @@ def rotate_fleet_ca(soak: Soak) -> None:
 
 def _read_key_ids(soak: Soak) -> list[str]:
     return list_key_ids(run_on_server(soak.model.members[0], f"grep -v secret: {CONFIG_PATH}").encode())
+
+
+def _read_ready_transitions(soak: Soak) -> str:
+    return soak.kubectl("""get nodes -o jsonpath='{..conditions[?(@.type=="Ready")].lastTransitionTime}'""")
 
 
 def _collect_access(soak: Soak) -> dict[str, Access]:

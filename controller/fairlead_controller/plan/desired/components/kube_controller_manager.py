@@ -1,4 +1,4 @@
-"""kube-controller-manager, which uses its node's API server. The planner allocates pod CIDRs in its place."""
+"""The kube-controller-manager component. The planner allocates pod CIDRs in its place."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.addresses import join_families
-from fairlead_controller.plan.catalog import CONTROLLER_MANAGER
+from fairlead_controller.plan.catalog import CONTROLLER_MANAGER, get_minor_number
 from fairlead_controller.plan.desired import certificates, kubeconfig
 from fairlead_controller.plan.desired.components.component_spec import (
     HEALTH_PATHS,
@@ -46,6 +46,7 @@ With the default burst of 30, it waits 5 seconds for its own rate limiter. The s
 """
 _NODE_FAILURE_FLAGS = {"node-monitor-grace-period": "20s", "node-monitor-period": "2s"}
 """The default is 50 seconds, during which Services send requests to a failed node. Kubelets report every 5 seconds."""
+_FIRST_MINOR_WITH_LEASE_CHECK = 37
 SIGNER_KEY = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.key"
 """The cluster CA key, in a directory that only this component mounts."""
 SIGNER_CERTIFICATE = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.crt"
@@ -61,7 +62,7 @@ def validate_options(options: ComponentOptions) -> Iterator[tuple[str, str]]:
 
 def build(node: NodeContext) -> ComponentSpec:
     """Build the kube-controller-manager component for a node."""
-    kubeconfig_file = kubeconfig.build_kubeconfig(CONTROLLER_MANAGER, node, kubeconfig.LOCAL_APISERVER)
+    kubeconfig_file = kubeconfig.build_kubeconfig(CONTROLLER_MANAGER, node)
     keys = (
         *build_ca_files(node, certificates.CLUSTER, certificates.FRONT_PROXY),
         *build_service_account_key_files(node),
@@ -96,6 +97,16 @@ def _build_signer_certificate(node: NodeContext) -> tuple[FileSpec, ...]:
     return (FileSpec.from_content(SIGNER_CERTIFICATE, ring.active.public if ring else b""),)
 
 
+def _has_short_grace_period(node: NodeContext) -> bool:
+    """Return whether silent nodes can be marked NotReady early without false alarms.
+
+    After the only API server restarts, the cache of node Leases can be outdated for longer than the short period.
+    Kubernetes 1.37 and later read the Lease itself before they mark a node.
+    """
+    checks_lease = get_minor_number(node.cluster.spec.spec.kubernetes) >= _FIRST_MINOR_WITH_LEASE_CHECK
+    return node.edition >= Edition.APPLICATION_UPTIME and (checks_lease or len(node.cluster.control_planes) > 1)
+
+
 def _build_default_flags(node: NodeContext) -> dict[str, str]:
     """Return the default command-line flags of kube-controller-manager."""
     kubeconfig_path = kubeconfig.get_path(CONTROLLER_MANAGER)
@@ -119,7 +130,7 @@ def _build_default_flags(node: NodeContext) -> dict[str, str]:
         "tls-private-key-file": paths.get_key_path(serving),
         "profiling": "false",
         **({"kube-api-burst": str(API_BURST)} if node.cluster.cluster.edition >= Edition.REAL_HOSTS else {}),
-        **(_NODE_FAILURE_FLAGS if node.cluster.cluster.edition >= Edition.APPLICATION_UPTIME else {}),
+        **(_NODE_FAILURE_FLAGS if _has_short_grace_period(node) else {}),
         **build_cipher_flags(node, CONTROLLER_MANAGER),
         **({"terminated-pod-gc-threshold": "1000"} if resolve_security(node.cluster.cluster).is_cis else {}),
     }

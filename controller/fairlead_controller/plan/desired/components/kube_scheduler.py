@@ -1,4 +1,4 @@
-"""kube-scheduler, which uses its node's API server."""
+"""The kube-scheduler component."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ A pod's own preferences keep their weight relative to the spreading.
 
 def build(node: NodeContext) -> ComponentSpec:
     """Build the kube-scheduler component for a node."""
-    kubeconfig_file = kubeconfig.build_kubeconfig(SCHEDULER, node, kubeconfig.LOCAL_APISERVER)
+    kubeconfig_file = kubeconfig.build_kubeconfig(SCHEDULER, node)
     ca = build_ca_files(node, certificates.CLUSTER, certificates.FRONT_PROXY)
     certs = (
         certificates.build_client_cert(SCHEDULER, "system:kube-scheduler"),
