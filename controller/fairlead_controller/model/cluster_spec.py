@@ -71,6 +71,11 @@ class ControlPlane(SpecSection):
     address: IPv4Address | None = None
     extra_sans: tuple[str, ...] = Field(default=(), alias="extraSANs", exclude_if=lambda value: not value)
 
+    @property
+    def size(self) -> int:
+        """The number of selected nodes."""
+        return len(self.nodes) or self.count or 1
+
 
 DEFAULT_MAX_UNAVAILABLE = "10%"
 MaxUnavailable = Annotated[str, Field(pattern=r"^(\d{1,4}|\d{1,2}%|100%)$"), BeforeValidator(coerce_to_str)]

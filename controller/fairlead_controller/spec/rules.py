@@ -196,7 +196,7 @@ def _check_node_prefix(spec: ClusterSpec) -> Iterator[Problem]:
             f"the pod CIDR {pods} would be split into too many /{network.node_prefix} node CIDRs. Set "
             f"nodePrefix to {pods.prefixlen + MAX_RANGE_BITS} or lower.",
         )
-    members = spec.spec.control_plane.count or len(spec.spec.control_plane.nodes) or 1
+    members = spec.spec.control_plane.size
     if 2**bits < members:
         yield Problem(
             "spec.network.pods",

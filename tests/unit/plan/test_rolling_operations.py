@@ -50,6 +50,20 @@ def break_desired_task(world, node, component):
     world.broken.add(diff.desired.find_task(component).hash)
 
 
+def test_with_one_api_server_the_short_grace_period_starts_when_emulation_ends():
+    def assert_period_suits_version(world):
+        [task] = world.list_tasks(CONTROLLER_MANAGER).values()
+        is_short = "--node-monitor-grace-period=20s" in task.args
+        assert is_short == (list_effective_minors(world, CONTROLLER_MANAGER) == {37})
+
+    world = RollingWorld((build_node(1),), build_cluster(kubernetes=OLD_VERSION))
+    world.run_until()
+    world.check = assert_period_suits_version
+    world.submit(NEW_VERSION)
+    world.run_until()
+    assert list_effective_minors(world, CONTROLLER_MANAGER) == {37}
+
+
 def test_upgrade_passes_all_phases_and_ends_like_a_new_cluster():
     world = start_upgrade()
     expected = [phase.name for phase in tables.list_phases(world.cluster)]

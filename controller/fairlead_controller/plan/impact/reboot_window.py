@@ -18,8 +18,7 @@ _KINDS = {"deployments": "Deployment", "statefulsets": "StatefulSet"}
 
 def accepts_api_outage(cluster: Cluster) -> bool:
     """Return whether the spec has too few control plane nodes to reboot one without an outage, as `plan` reports."""
-    control_plane = cluster.spec.spec.control_plane
-    return (len(control_plane.nodes) or control_plane.count or 1) < MIN_HA_MEMBERS
+    return cluster.spec.spec.control_plane.size < MIN_HA_MEMBERS
 
 
 def list_window_notes(candidate: Cluster, fleet: Fleet) -> Iterator[str]:

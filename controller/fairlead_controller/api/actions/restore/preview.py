@@ -140,8 +140,8 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
         yield "The current state cannot be saved, because no etcd member is reachable. The restore cannot be undone."
     yield "The Kubernetes API is unavailable while etcd is stopped. Existing pods keep running during that time."
     yield (
-        "For up to 2 minutes after the API returns, the ingress and Services can still use the previous addresses of "
-        "pods. Requests to a replaced pod can fail during that time, so wait before you deploy."
+        "For up to 2 minutes after the API returns, the ingress and Services can still use the previous IP addresses "
+        "of pods. Requests can fail if a pod is replaced during that time, so wait before you deploy."
     )
     if planned.rebuilt_images:
         yield (

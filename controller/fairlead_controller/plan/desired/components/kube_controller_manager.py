@@ -29,6 +29,7 @@ from fairlead_controller.plan.desired.components.metrics_listeners import BIND_A
 from fairlead_controller.plan.desired.components.secure_defaults.ciphers import build_cipher_flags
 from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.rendering import render_flags, split_flag_list
+from fairlead_controller.plan.rolling_tables import get_emulated_versions
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import TaskSpec
 
@@ -47,6 +48,7 @@ With the default burst of 30, it waits 5 seconds for its own rate limiter. The s
 _NODE_FAILURE_FLAGS = {"node-monitor-grace-period": "20s", "node-monitor-period": "2s"}
 """The default is 50 seconds, during which Services send requests to a failed node. Kubelets report every 5 seconds."""
 _FIRST_MINOR_WITH_LEASE_CHECK = 37
+"""With the feature gate NodeControllerLeaseCircuitBreaker, the live Lease is read before a node is marked NotReady."""
 SIGNER_KEY = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.key"
 """The cluster CA key, in a directory that only this component mounts."""
 SIGNER_CERTIFICATE = f"{paths.get_cert_dir(CONTROLLER_MANAGER)}/ca.crt"
@@ -101,10 +103,11 @@ def _has_short_grace_period(node: NodeContext) -> bool:
     """Return whether silent nodes can be marked NotReady early without false alarms.
 
     After the only API server restarts, the cache of node Leases can be outdated for longer than the short period.
-    Kubernetes 1.37 and later read the Lease itself before they mark a node.
     """
-    checks_lease = get_minor_number(node.cluster.spec.spec.kubernetes) >= _FIRST_MINOR_WITH_LEASE_CHECK
-    return node.edition >= Edition.APPLICATION_UPTIME and (checks_lease or len(node.cluster.control_planes) > 1)
+    config = node.cluster.spec.spec
+    version = get_emulated_versions(node.cluster.cluster).get(CONTROLLER_MANAGER, config.kubernetes)
+    checks_lease = get_minor_number(version) >= _FIRST_MINOR_WITH_LEASE_CHECK
+    return node.edition >= Edition.APPLICATION_UPTIME and (checks_lease or config.control_plane.size > 1)
 
 
 def _build_default_flags(node: NodeContext) -> dict[str, str]:
