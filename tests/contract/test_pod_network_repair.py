@@ -5,6 +5,7 @@ Scripts stand in for flannel and kube-proxy. `end_to_end/test_host_repair.py` us
 
 import asyncio
 import json
+import shutil
 import socket
 from contextlib import ExitStack
 from dataclasses import replace
@@ -196,6 +197,27 @@ def test_saved_rules_of_a_deleted_pod_do_not_take_the_port(node):
     node.host.run("iptables-restore", stdin=saved)
     node.run_rounds(2)
     assert node.is_serving()
+
+
+def test_interface_that_outlived_its_lease_loses_the_route(node):
+    """The removal of a runtime can miss a sandbox that was still being created."""
+    node.listener.close()
+    shutil.rmtree(node.paths.resolve("/leases"))
+    node.paths.resolve(f"{CNI_RESULTS[CRI_DOCKERD]}/aa11-eth0").unlink()
+    node.add_pod("bb22", host_port=81)
+    assert not node.is_serving(81)
+    node.run_rounds(3)
+    assert node.is_serving(81)
+
+
+def test_two_pods_with_one_address_are_reported_and_do_not_alternate(node):
+    shutil.rmtree(node.paths.resolve("/leases"))
+    node.add_pod("bb22", host_port=81)
+    routes = node.list_routes()
+    for _ in range(15):
+        node.run_rounds(1)
+        assert node.list_routes() == routes
+    assert node.conditions[POD_NETWORK_REPAIR]
 
 
 def test_crash_of_nft_restarts_nothing(node, tmp_path, monkeypatch):

@@ -9,7 +9,7 @@ import os
 import re
 import signal
 import threading
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,6 +17,7 @@ from pathlib import Path
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.mounts import HostMounts, find_mount_at
 from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.pod_attachments import parse_cni_result
 from fairlead_agent.images.registry_trust import CERTS_DIRECTORY
 from fairlead_agent.images.sources import ImageSources
 from fairlead_agent.inspection.settings import PROC, read_daemon_config, read_dockerd_environment
@@ -27,7 +28,9 @@ from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
 from fairlead_agent.timeouts import scale_timeout
 from fairlead_wire.images.proxy import ENVIRONMENT_FILE, MARKER_VARIABLE
+from fairlead_wire.protocol.cni import NETWORK_NAME
 from fairlead_wire.protocol.pod_runtimes import (
+    CNI_RESULTS,
     CONTAINERD,
     CONTAINERD_CGROUP,
     CONTAINERD_HOME,
@@ -98,8 +101,9 @@ class HostContainerd:
         if refusal := self.guard(CONTAINERD_STATE):
             raise HostFailure(refusal)
         bundles = list(self.paths.resolve(BUNDLES).glob("*"))
-        for bundle in bundles:  # first, because containerd deletes the bundle of a killed container
-            await self._remove_network_namespace(bundle)
+        # First, because containerd deletes the bundle of a killed container.
+        for path in set(filter(_POD_NETWORK_NAMESPACE.fullmatch, self._list_namespaces(bundles))):
+            await self._remove_network_namespace(path)
         await self._kill_cgroups({bundle.name for bundle in bundles})
         if CONTAINERD_STATE in footprint.directories:
             await self._kill_cgroups({CONTAINERD_CGROUP})
@@ -153,16 +157,21 @@ class HostContainerd:
         config = read_daemon_config(self.paths, self.proc) or {}
         return DockerSettings(info, config, environment, *self._list_registry_files())
 
-    async def _remove_network_namespace(self, bundle: Path) -> None:
+    def _list_namespaces(self, bundles: Iterable[Path]) -> Iterator[str]:
+        """Yield the paths of the pods' namespaces. A sandbox that is starting or has exited has only its CNI result."""
+        for bundle in bundles:
+            with suppress(OSError, ValueError, KeyError):
+                namespaces = json.loads((bundle / "config.json").read_bytes())["linux"]["namespaces"]
+                yield from (item.get("path", "") for item in namespaces)
+        for path in self.paths.resolve(CNI_RESULTS[CONTAINERD]).glob("*-eth0"):
+            if (pod := parse_cni_result(read_or_empty(path))) and pod.network == NETWORK_NAME:
+                yield from (item.get("sandbox", "") for item in pod.result["interfaces"])
+
+    async def _remove_network_namespace(self, path: str) -> None:
         """Release a pod's network namespace, so that its interface and route disappear with its last process."""
-        try:
-            namespaces = json.loads((bundle / "config.json").read_bytes())["linux"]["namespaces"]
-        except (OSError, ValueError, KeyError):
-            return
-        for path in filter(_POD_NETWORK_NAMESPACE.fullmatch, (item.get("path", "") for item in namespaces)):
-            if find_mount_at(self.mounts.list_host_mounts(), mount_point := self.paths.canonicalize(path)):
-                await self.mounts.unmount(mount_point)
-            self.paths.locate(path).unlink(missing_ok=True)
+        if find_mount_at(self.mounts.list_host_mounts(), mount_point := self.paths.canonicalize(path)):
+            await self.mounts.unmount(mount_point)
+        self.paths.locate(path).unlink(missing_ok=True)
 
     async def _kill_cgroups(self, names: Collection[str]) -> None:
         """Kill the processes of these containers or cgroups, and wait until none can write to a volume."""

@@ -20,6 +20,7 @@ from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.images.proxy import ENVIRONMENT_FILE
 from fairlead_wire.protocol import pod_runtimes as names
 from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.cni import NETWORK_NAME
 from fairlead_wire.protocol.task import Footprint, TaskSpec
 from fairlead_wire.util.toml import render_toml
 
@@ -236,6 +237,23 @@ async def test_only_processes_of_own_containers_are_killed(host, monkeypatch, ru
     monkeypatch.setattr(containerd, "os", SimpleNamespace(kill=kill))
     await host.hooks.remove_pods(Footprint(container_labels=names.POD_CONTAINER_LABELS[runtime]))
     assert cgroups.keys() == survivors
+
+
+@pytest.mark.parametrize(
+    ("network", "namespace", "is_kept"),
+    [
+        (NETWORK_NAME, "/var/run/netns/cni-0a-1b", False),
+        ("other", "/var/run/netns/cni-0a-1b", True),
+        (NETWORK_NAME, "/var/run/netns/vpn", True),
+    ],
+)
+async def test_network_namespace_of_own_sandbox_without_a_container_is_released(host, network, namespace, is_kept):
+    result = {"interfaces": [{"name": "veth1"}, {"name": "eth0", "sandbox": namespace}]}
+    cached = {"networkName": network, "cniArgs": [["K8S_POD_NAMESPACE", "default"]], "result": result}
+    host.write(f"{names.CNI_RESULTS[names.CONTAINERD]}/{OWN_ID}-eth0", json.dumps(cached))
+    host.write(namespace)
+    await host.hooks.remove_pods(Footprint(container_labels=names.POD_CONTAINER_LABELS[names.CONTAINERD]))
+    assert host.path(namespace).exists() == is_kept
 
 
 def test_policy_that_allows_one_runtime_allows_the_other():

@@ -7,11 +7,12 @@ a saved copy would be outdated. Only the forwarding sysctls are reset, because o
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 
-from fairlead_agent.host.pod_attachments import Attachment
+from fairlead_agent.host.pod_attachments import Address, Attachment
 from fairlead_agent.pod_network.repair.state import (
     FLANNEL_TABLES,
     HOST_PORT_TABLE,
@@ -114,8 +115,9 @@ def find_faults(required: Requirements, state: NetworkState) -> Iterator[Fault]:
         yield from _check_overlay(required, required.node_cidr, state)
         yield from _check_wireguard(required, required.node_cidr, state)
     yield from _check_peer_routes(required.node_cidr, state)
+    claims = Counter(address for pod in required.pods for address in pod.addresses)
     for pod in required.pods:
-        yield from _check_pod_interface(pod, state)
+        yield from _check_pod_interface(pod, claims, state)
     if required.runtime in required.baselines:
         yield from _check_host_ports(required.pods, required.node_cidr, state)
 
@@ -198,8 +200,12 @@ def list_unknown_peers(required: Requirements, state: NetworkState, targets: Map
     return [node for node, cidr in cidrs.items() if cidr.network_address not in state.peers]
 
 
-def _check_pod_interface(pod: Attachment, state: NetworkState) -> Iterator[Fault]:
-    """Check the link state, the address and the route that the ptp plugin has set."""
+def _check_pod_interface(pod: Attachment, claims: Counter[Address], state: NetworkState) -> Iterator[Fault]:
+    """Check the link state, the address and the route that the ptp plugin has set. `claims` counts pods by address.
+
+    The plugin keeps an existing route, even one to the leftover interface of a removed pod. That route is replaced.
+    If two pods have the address, the repair fails and is reported, because they would take the route from each other.
+    """
     commands = [f"link set dev {pod.interface} up"] if pod.interface in state.down_interfaces else []
     commands += [
         f"address replace {gateway} dev {pod.interface}"
@@ -207,7 +213,7 @@ def _check_pod_interface(pod: Attachment, state: NetworkState) -> Iterator[Fault
         if gateway.version == state.version and Route(ip_network(gateway), pod.interface, True) not in state.routes
     ]
     commands += [
-        f"route add {address} dev {pod.interface}"
+        f"route {'replace' if claims[address] == 1 else 'add'} {address} dev {pod.interface}"
         for address in pod.addresses
         if address.version == state.version and Route(ip_network(address), pod.interface) not in state.routes
     ]
