@@ -158,14 +158,15 @@ class HostContainerd:
         return DockerSettings(info, config, environment, *self._list_registry_files())
 
     def _list_namespaces(self, bundles: Iterable[Path]) -> Iterator[str]:
-        """Yield the paths of the pods' namespaces. A sandbox that is starting or has exited has only its CNI result."""
+        """Yield the paths of the pods' Linux namespaces. A sandbox can have a CNI result but no container."""
         for bundle in bundles:
             with suppress(OSError, ValueError, KeyError):
                 namespaces = json.loads((bundle / "config.json").read_bytes())["linux"]["namespaces"]
                 yield from (item.get("path", "") for item in namespaces)
         for path in self.paths.resolve(CNI_RESULTS[CONTAINERD]).glob("*-eth0"):
-            if (pod := parse_cni_result(read_or_empty(path))) and pod.network == NETWORK_NAME:
-                yield from (item.get("sandbox", "") for item in pod.result["interfaces"])
+            with suppress(OSError, AttributeError):  # other programs also use this directory
+                if (pod := parse_cni_result(path.read_bytes())) and pod.network == NETWORK_NAME:
+                    yield from (str(item.get("sandbox")) for item in pod.result["interfaces"])
 
     async def _remove_network_namespace(self, path: str) -> None:
         """Release a pod's network namespace, so that its interface and route disappear with its last process."""

@@ -73,7 +73,7 @@ class ControlPlane(SpecSection):
 
     @property
     def size(self) -> int:
-        """The number of selected nodes."""
+        """The number of control plane nodes that the spec requests."""
         return len(self.nodes) or self.count or 1
 
 

@@ -251,6 +251,7 @@ async def test_network_namespace_of_own_sandbox_without_a_container_is_released(
     result = {"interfaces": [{"name": "veth1"}, {"name": "eth0", "sandbox": namespace}]}
     cached = {"networkName": network, "cniArgs": [["K8S_POD_NAMESPACE", "default"]], "result": result}
     host.write(f"{names.CNI_RESULTS[names.CONTAINERD]}/{OWN_ID}-eth0", json.dumps(cached))
+    host.write(f"{names.CNI_RESULTS[names.CONTAINERD]}/unreadable-eth0/file")
     host.write(namespace)
     await host.hooks.remove_pods(Footprint(container_labels=names.POD_CONTAINER_LABELS[names.CONTAINERD]))
     assert host.path(namespace).exists() == is_kept

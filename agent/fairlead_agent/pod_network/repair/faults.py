@@ -203,8 +203,9 @@ def list_unknown_peers(required: Requirements, state: NetworkState, targets: Map
 def _check_pod_interface(pod: Attachment, claims: Counter[Address], state: NetworkState) -> Iterator[Fault]:
     """Check the link state, the address and the route that the ptp plugin has set. `claims` counts pods by address.
 
-    The plugin keeps an existing route, even one to the leftover interface of a removed pod. That route is replaced.
-    If two pods have the address, the repair fails and is reported, because they would take the route from each other.
+    The plugin keeps an existing route, even one to the leftover interface of a removed pod. The repair replaces a
+    route to any interface without a cached result. If two pods have the same IP address, the repair keeps the route and
+    reports a failure. Otherwise, the route would alternate between the pods.
     """
     commands = [f"link set dev {pod.interface} up"] if pod.interface in state.down_interfaces else []
     commands += [
