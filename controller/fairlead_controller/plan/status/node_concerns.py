@@ -17,7 +17,10 @@ NODE = "node"
 PLACEMENT = "placement"
 LOST_NODE = "lost-node"
 
-UNREACHABLE_REMEDY = "Check that the server is running, then run `docker logs fairlead-agent` on it."
+UNREACHABLE_REMEDY = (
+    "Check that the server is running, then run `docker logs fairlead-agent` on it. "
+    "If the agent has exited, run `docker start fairlead-agent`."
+)
 CONFIRM_REMEDY = "Review the restore with `fairlead fleet show`, then run `fairlead fleet confirm`."
 
 

@@ -97,11 +97,25 @@ def cut_all_power(soak: Soak) -> None:
 
 
 def restart_daemons(soak: Soak) -> None:
-    """Kill the controller and all agents, and restart one server's Docker, as a package upgrade does."""
+    """Kill the controller and all agents, and restart one server's Docker, as a package upgrade does.
+
+    Docker restarts while the new processes connect, but not while it creates them. If Docker stops in that tenth of a
+    second, it never starts the container again.
+    """
+
+    def list_pids(node: str) -> set[str]:
+        names = "fairlead-agent fairlead-controller" if node == soak.model.controller else "fairlead-agent"
+        return set(run_on_server(node, f"docker inspect -f '{{{{.State.Pid}}}}' {names}").split())
+
     with soak.expect_no_restart(), soak.inbox.expect_fault(is_harmful=False):
-        for node in soak.model.members:
-            names = "fairlead-agent fairlead-controller" if node == soak.model.controller else "fairlead-agent"
-            run_on_server(node, f"kill -KILL $(docker inspect -f '{{{{.State.Pid}}}}' {names})")
+        killed = {node: list_pids(node) for node in soak.model.members}
+        for node, pids in killed.items():
+            run_on_server(node, f"kill -KILL {' '.join(pids)}")
+        soak.wait_for(
+            "Docker has started the containers again",
+            lambda: all(list_pids(node).isdisjoint({"0", *pids}) for node, pids in killed.items()),
+            period=0.1,
+        )
         run_on_server(soak.random.choice(soak.model.members), "systemctl restart docker")
         soak.wait_until_ready()
 
