@@ -64,6 +64,6 @@ def _describe_deletion(preview: DeleteVolumeBackupsResponse, now: float) -> Iter
     yield format_table(("CLAIM", "VOLUME", "CAUSE", "BACKUPS", "OLDEST", "NEWEST", "STORED"), rows)
     for item in preview.deleted:
         if item.cause == "earlier-volume":
-            yield f"Warning: {item.claim} was recreated or emptied. It may not have the data of these backups."
+            yield f"Warning: {item.claim} was recreated or emptied. It may not have the data of {item.volume}."
         if item.other_snapshots:
             yield f"Warning: {item.volume} also loses the snapshots that only restic lists ({item.other_snapshots})."
