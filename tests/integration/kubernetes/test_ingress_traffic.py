@@ -5,6 +5,7 @@ import http.client
 import json
 import socket
 import threading
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
@@ -90,7 +91,10 @@ class Site(IngressSetup):
         office = build_ingress("default/office", "app", host="office.test")
         office["metadata"]["annotations"] = {"traefik.ingress.kubernetes.io/router.middlewares": "allow-office@file"}
         self.create_ingress(office)
-        self.start_gate("gate", "--ingress-patience=1h", "--gateway-patience=1h")
+        self.start_pod()
+
+    def start_pod(self):
+        self.gate = self.start_gate("gate", "--ingress-patience=1h", "--gateway-patience=1h")
         self.traefik = None
         self.restart_traefik()
         eventually(self.accepts_connections, "the gate opens")
@@ -100,7 +104,7 @@ class Site(IngressSetup):
         self.network.shell("echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start")
         environment = ("KUBERNETES_SERVICE_HOST=127.0.0.1", f"KUBERNETES_SERVICE_PORT={API_PORT}")
         program = extract_program("ingress-gate", "usr/local/bin/ingress-gate")
-        self.start(
+        return self.start(
             name, "setpriv", "--bounding-set=-all", "--inh-caps=-all", "env", "-i", *environment, program, *options
         )
 
@@ -338,6 +342,33 @@ def test_a_restarted_traefik_gets_no_connection_until_it_has_its_routes(site):
     assert site.is_blocked()
     site.restart_traefik()
     assert site.fetch("app.test").status == 200
+
+
+def test_a_stopping_pod_answers_every_connection_that_it_accepts(site):
+    """A refused client tries another node. A client that is disconnected after its request reports an error."""
+
+    def visit():
+        results = set()
+        while True:
+            try:
+                connection = site.connect()
+            except ConnectionRefusedError:
+                return results
+            with closing(connection):
+                time.sleep(0.1)  # The request of a distant visitor arrives this long after the connection.
+                connection.sendall(b"GET / HTTP/1.0\r\nHost: app.test\r\n\r\n")
+                results.add(connection.recv(12, socket.MSG_WAITALL))
+
+    try:
+        with ThreadPoolExecutor() as pool:
+            visitors = [pool.submit(visit) for _ in range(4)]
+            site.traefik.terminate()
+            site.gate.terminate()
+        assert [visitor.result() for visitor in visitors] == [{b"HTTP/1.0 200"}] * len(visitors)
+    finally:
+        exit_codes = [site.traefik.wait(30), site.gate.wait(30)]
+        site.start_pod()
+    assert exit_codes == [0, 0]
 
 
 def test_the_gate_opens_if_its_routes_were_deleted(site):

@@ -26,6 +26,9 @@ type gate struct {
 
 // block skips an address that it cannot bind, because wrong responses for a moment are better than no ingress.
 func (g *gate) block() {
+	if g.listeners != nil {
+		return
+	}
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
 		log.Printf("cannot list the pod's addresses: %v", err)

@@ -2,11 +2,11 @@
 //
 // Traefik listens as soon as it starts, and a host port ignores the pod's readiness. Clients would get status 404 and a
 // self-signed certificate. The gate blocks the ports until Traefik serves two routes that Fairlead defines for this
-// purpose, and again whenever Traefik exits. It forwards no traffic, so the ports are open if the gate itself fails.
+// purpose, and again whenever Traefik stops. It forwards no traffic, so the ports are open if the gate itself fails.
 package main
 
 import (
-	"errors"
+	"context"
 	"flag"
 	"io"
 	"log"
@@ -34,27 +34,31 @@ func main() {
 	flag.Parse()
 
 	// As process 1, the gate has no default action for this signal.
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGTERM)
-	go func() {
-		<-signals
+	running, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	context.AfterFunc(running, func() {
+		time.Sleep(exitTimeout)
 		os.Exit(0)
-	}()
+	})
 
 	ingress := route{*traefik, "/ready/ingress", *ingressPatience}
 	gateway := route{*traefik, "/ready/gateway", *gatewayPatience}
 	g := gate{ports: strings.Split(*ports, ",")}
-	for {
+	for running.Err() == nil {
 		if !ingress.exists() {
 			g.block()
 			log.Print("blocking new connections until Traefik has loaded its routes")
-			ingress.wait()
-			gateway.wait()
-			g.release()
+			if !ingress.wait(running) || !gateway.wait(running) {
+				break
+			}
 		}
+		g.release()
 		log.Print("Traefik receives connections")
-		waitForExit(*traefik)
+		waitForShutdown(*traefik)
+		drain(&g)
 	}
+	// Blocked clients are refused at their next attempt, and try another node. Without the pod, they would time out.
+	g.release()
+	time.Sleep(retransmissionDelay)
 }
 
 // route is a path that redirects as soon as Traefik has loaded the objects of one Kubernetes API.
@@ -79,24 +83,25 @@ func (r route) probe() int {
 	return response.StatusCode
 }
 
-// wait returns once the route exists. It also returns if Traefik could have loaded the route for the duration of
-// patience, because a deleted object or a missing CRD must not close every site.
-func (r route) wait() {
+// wait returns true once the route exists, or false if the gate must exit. It also returns true if Traefik could have
+// loaded the route for the duration of patience, because a deleted object or a missing CRD must not close every site.
+func (r route) wait(running context.Context) bool {
 	deadline := time.Now().Add(r.patience)
-	for polls := 0; ; polls++ {
+	for polls := 0; running.Err() == nil; polls++ {
 		status := r.probe()
 		if status == http.StatusFound {
-			return
+			return true
 		}
 		isDue := time.Now().After(deadline)
 		if status == 0 || ((isDue || polls%20 == 0) && !canReachAPIServer()) {
 			deadline = time.Now().Add(r.patience)
 		} else if isDue {
 			log.Printf("Traefik has no route for %s after %s, continuing without it", r.path, r.patience)
-			return
+			return true
 		}
 		time.Sleep(pollInterval)
 	}
+	return false
 }
 
 func canReachAPIServer() bool {
@@ -106,19 +111,4 @@ func canReachAPIServer() bool {
 		connection.Close()
 	}
 	return err == nil
-}
-
-// waitForExit returns when Traefik refuses connections. An idle connection reports the exit without polling.
-func waitForExit(address string) {
-	for {
-		connection, err := net.Dial("tcp", address)
-		if errors.Is(err, syscall.ECONNREFUSED) {
-			return
-		}
-		if err == nil {
-			io.Copy(io.Discard, connection)
-			connection.Close()
-		}
-		time.Sleep(pollInterval)
-	}
 }

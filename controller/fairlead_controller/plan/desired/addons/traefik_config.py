@@ -32,11 +32,11 @@ _HTTPS_REDIRECT = {"redirectScheme": {"scheme": "https", "permanent": False}}
 _REDIRECT_PRIORITY = 2**62
 """Above the routes of users, and below those of the ACME issuer."""
 _IS_NO_CHALLENGE = "!PathPrefix(`/.well-known/acme-challenge/`)"
-_COMMON_FLAGS = (
+_ENTRY_POINT_FLAGS = (
     *(f"--entrypoints.{name}.address=:{port}" for name, port in {**PORTS, TRAEFIK: PING_PORT}.items()),
     *(f"--entrypoints.{name}.asdefault" for name in PORTS),
-    # Keep accepting requests briefly, because nodes learn of a terminating pod with a delay.
-    *(f"--entrypoints.{name}.transport.lifecycle.requestacceptgracetimeout=2s" for name in PORTS),
+)
+_COMMON_FLAGS = (
     "--entrypoints.websecure.http.tls",
     "--ping",
     "--global.checknewversion=false",
@@ -100,7 +100,15 @@ def build_command(cluster: Cluster) -> list[str]:
     """Return the command of a revision's Traefik container."""
     settings = cluster.spec.spec.addons.ingress or Ingress()
     has_load_balancer = addons.LOAD_BALANCER in addons.get_enabled_addons(cluster)
-    command = [TRAEFIK, *_COMMON_FLAGS, *(_SERVICE_STATUS_FLAGS if has_load_balancer else _NODE_STATUS_FLAGS)]
+    # Nodes learn of a terminating pod with a delay. The gate blocks new clients after 2 s, and the last ones need time.
+    grace_period = "2500ms" if has_gate(cluster) else "2s"
+    command = [
+        TRAEFIK,
+        *_ENTRY_POINT_FLAGS,
+        *(f"--entrypoints.{name}.transport.lifecycle.requestacceptgracetimeout={grace_period}" for name in PORTS),
+        *_COMMON_FLAGS,
+        *(_SERVICE_STATUS_FLAGS if has_load_balancer else _NODE_STATUS_FLAGS),
+    ]
     if cluster.edition >= Edition.STRICTER_ADDONS:
         command += _build_user_flags(settings)
     if cluster.edition >= Edition.APPLICATION_UPTIME:
