@@ -49,6 +49,11 @@ def test_kubernetes_1_36_has_the_short_grace_period_only_with_several_api_server
     assert ("--node-monitor-grace-period=20s" in flags) == is_short
 
 
+def test_one_api_server_keeps_the_long_grace_period_if_the_spec_emulates_a_version():
+    assignment = build_assignment(**{catalog.CONTROLLER_MANAGER: {"args": {"emulated-version": "1.36"}}})
+    assert "node-monitor" not in " ".join(assignment.find_task(catalog.CONTROLLER_MANAGER).args)
+
+
 def test_an_older_revision_keeps_the_defaults_of_kubernetes():
     assignment = build_assignment(Edition.LEAK_GUARD)
     assert "node-monitor" not in " ".join(assignment.find_task(catalog.CONTROLLER_MANAGER).args)

@@ -106,7 +106,8 @@ def _has_short_grace_period(node: NodeContext) -> bool:
     """
     config = node.cluster.spec.spec
     version = get_emulated_versions(node.cluster.cluster).get(CONTROLLER_MANAGER, config.kubernetes)
-    checks_lease = get_minor_number(version) >= _FIRST_MINOR_WITH_LEASE_CHECK
+    is_emulated_by_spec = "emulated-version" in node.cluster.get_options(CONTROLLER_MANAGER).args
+    checks_lease = get_minor_number(version) >= _FIRST_MINOR_WITH_LEASE_CHECK and not is_emulated_by_spec
     return node.edition >= Edition.APPLICATION_UPTIME and (checks_lease or config.control_plane.size > 1)
 
 
