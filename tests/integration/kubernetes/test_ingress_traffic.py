@@ -371,6 +371,20 @@ def test_a_stopping_pod_answers_every_connection_that_it_accepts(site):
     assert exit_codes == [0, 0]
 
 
+def test_a_pod_that_stops_before_it_has_its_routes_accepts_no_connection(site):
+    site.restart_traefik(api_port=API_PORT + 1)
+    eventually(lambda: site.accepts_connections(8080), "Traefik listens")
+    try:
+        site.traefik.terminate()
+        site.gate.terminate()
+        with pytest.raises(ConnectionRefusedError):
+            site.connect().close()
+    finally:
+        site.traefik.wait(30)
+        site.gate.wait(30)
+        site.start_pod()
+
+
 def test_the_gate_opens_if_its_routes_were_deleted(site):
     # Port 80 has neither route.
     options = ("--ports=81", "--traefik=127.0.0.1:80", "--ingress-patience=100ms", "--gateway-patience=100ms")

@@ -48,6 +48,7 @@ func main() {
 			g.block()
 			log.Print("blocking new connections until Traefik has loaded its routes")
 			if !ingress.wait(running) || !gateway.wait(running) {
+				waitUntilClosed(g.ports[0], acceptPeriod+closeTimeout)
 				break
 			}
 		}
