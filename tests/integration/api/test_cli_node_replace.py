@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import pytest
+
+from fairlead_cli.commands.node import replace
+from fairlead_wire.errors import FairleadError
 
 NODES = "  controlPlane:\n    nodes:  # lab-1 is the oldest\n      - lab-1\n  workers: {match: {}}\n"
 REPLACE = ("node", "replace", "lab-1", "--with", "lab-10", "-y", "--no-wait")
@@ -33,6 +38,12 @@ def test_spec_of_another_cluster_is_not_changed(fairlead, spec, agents):
     spec.write_text(other := spec.read_text().replace("name: lab", "name: other"))
     result = fairlead(*REPLACE, "-f", str(spec))
     assert (result.code, spec.read_text(), "controlPlane.nodes" in result.err) == (0, other, True), result
+
+
+def test_a_started_replacement_succeeds_if_the_spec_cannot_be_read(fairlead, spec, agents, monkeypatch):
+    monkeypatch.setattr(replace, "get_config", AsyncMock(side_effect=FairleadError("The connection was lost.")))
+    result = fairlead(*REPLACE, "-f", str(spec))
+    assert (result.code, "controlPlane.nodes" in result.err) == (0, True), result
 
 
 def test_settings_with_the_old_address_are_reported(fairlead, spec, agents):

@@ -121,7 +121,11 @@ async def _replace_node(
 
 async def _update_spec_file(client: Client, cluster: str, old: str, new: str, file: Path) -> None:
     """Repeat the controller's change of `controlPlane.nodes` in the user's spec, so that the next apply keeps it."""
-    names = (await get_config(client, cluster)).control_plane.nodes
+    try:
+        names = (await get_config(client, cluster)).control_plane.nodes
+    except FairleadError:  # The replacement has started, so the command has not failed.
+        print_err(f"Cannot read the cluster's spec. If `controlPlane.nodes` in {file} lists {old}, change it to {new}.")
+        return
     if new not in names:
         return
     from fairlead_cli.update.spec_file import write_control_plane_node  # slow to import
