@@ -108,6 +108,18 @@ def build_store_objects() -> list[dict]:
     return [stateful_set, build_service(STORE), build_ingress(STORE, {STORE_HOST: STORE})]
 
 
+def build_new_routes() -> tuple[list[dict], list[str]]:
+    """Build two more routes to the site, and return their objects and hostnames. One route goes through kube-proxy."""
+    objects, hosts = [], []
+    for name, uses_cluster_ip in (("pods", "false"), ("cluster-ip", "true")):
+        host = f"{SITE}.{name}.example.test"
+        service = build_object("Service", name, selector={"app": SITE}, ports=[{"port": 80}])
+        service["metadata"]["annotations"] = {"traefik.ingress.kubernetes.io/service.nativelb": uses_cluster_ip}
+        objects += [service, build_ingress(name, {host: name})]
+        hosts.append(host)
+    return objects, hosts
+
+
 def _build_workload(kind: str, name: str, version: int, start_seconds: int = 0, **settings: object) -> dict:
     probe = {"httpGet": {"port": 80}, "initialDelaySeconds": start_seconds, "periodSeconds": 2, "timeoutSeconds": 10}
     container = {"name": name, "image": format_image(version), "readinessProbe": probe, **settings}

@@ -31,7 +31,7 @@ from fairlead_testing.lab.workstation import Workstation, grant_ssh_access
 from fairlead_testing.soak import application
 from fairlead_testing.soak.history import Check, Probe, Problem, Request, Rollback
 from fairlead_testing.soak.notifications import Inbox
-from fairlead_testing.soak.workload import Workload, is_ready
+from fairlead_testing.soak.workload import REQUEST_ERRORS, Workload, is_ready
 
 T = TypeVar("T")
 LAB = Lab("soak", 4)
@@ -245,6 +245,24 @@ class Soak:
 
         with self.open_client() as client:
             self.wait_for("the cluster is ready", lambda: is_cluster_ready(client), period=0.1)
+
+    def wait_for_current_routes(self) -> None:
+        """Wait until every node follows changes again, as the preview of a restore tells the user to do.
+
+        After an outage of the API, Traefik and kube-proxy resume their watches with a backoff of up to 2 minutes.
+        """
+        objects, hosts = application.build_new_routes()
+
+        def are_served() -> bool:
+            try:
+                positions = range(len(self.model.members))
+                return all(self.workload.load_page(position, host=host) for position in positions for host in hosts)
+            except REQUEST_ERRORS:
+                return False
+
+        self.apply_objects(*objects)
+        self.wait_for("every node serves new routes", are_served)
+        self.kubectl("delete -f objects.yaml")
 
     def wait_for_workload(self) -> None:
         """Wait until all pods are ready and all requests succeed. Errors during the wait count for the step."""

@@ -75,9 +75,9 @@ class Workload:
                 self._api_position = (position + 1) % len(self.addresses)
         raise OSError(", ".join(errors))
 
-    def load_page(self, position: int = 0, path: str = "/") -> str:
+    def load_page(self, position: int = 0, path: str = "/", host: str = SITE_HOST) -> str:
         """Return a page of the site."""
-        return self._send_http(position, SITE_HOST, "GET", path).strip()
+        return self._send_http(position, host, "GET", path).strip()
 
     def take_sample(self) -> Sample:
         """Read the pods and then the cordons, so that a sample never shows an eviction without its cordon."""

@@ -52,6 +52,7 @@ def restore_etcd(soak: Soak) -> None:
     soak.wait_until_ready()
     assert_cluster_is_settled(soak)
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
+    soak.wait_for_current_routes()
 
 
 def restore_volume(soak: Soak) -> None:
@@ -96,6 +97,7 @@ def recover_quorum(soak: Soak) -> None:
     soak.wait_until_ready()
     assert_cluster_is_settled(soak)
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
+    soak.wait_for_current_routes()
 
 
 def _has_access(soak: Soak) -> bool:

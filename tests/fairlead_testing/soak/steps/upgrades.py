@@ -59,6 +59,7 @@ def restore_previous_version(soak: Soak) -> None:
     soak.edit_spec(kubernetes=PREVIOUS_VERSION)
     soak.wait_until_ready()
     assert_cluster_is_settled(soak)
+    soak.wait_for_current_routes()
     soak.user.run(f"{APPLY} --chart-hooks skip")
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
 
