@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import takewhile
 
 
 class OperationKind(StrEnum):
@@ -99,3 +100,12 @@ def find_last_successful_apply(operations: Iterable[Operation]) -> Operation | N
         if operation.kind is OperationKind.APPLY and operation.state is OperationState.SUCCEEDED and not operation.node:
             return operation
     return None
+
+
+def list_replacements(operations: Iterable[Operation]) -> list[Operation]:
+    """Return the node replacements among a cluster's operations, which are given newest first, in reverse order.
+
+    Those before a deletion belong to an earlier cluster.
+    """
+    own = takewhile(lambda operation: operation.kind is not OperationKind.DELETE, operations)
+    return [operation for operation in own if operation.successor][::-1]

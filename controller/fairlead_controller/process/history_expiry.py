@@ -12,7 +12,7 @@ from itertools import pairwise
 
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.operation import Operation, OperationState, find_last_successful_apply
+from fairlead_controller.model.operation import Operation, OperationState, find_last_successful_apply, list_replacements
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.status.causes import MOVE_BEGUN
@@ -36,11 +36,16 @@ def expire_cluster_history(repositories: Repositories, name: str, now: float) ->
     cluster = repositories.clusters.get(name)
     operations = repositories.operations.all(name, limit=ALL_OPERATIONS)
     replaced_nodes = repositories.operations.list_nodes_with_failed_replacement()
-    operation_ids = list(_iter_expired_operations(cluster, operations, replaced_nodes, before))
+    revisions = repositories.clusters.list_revisions(name) if cluster else []
+    # A rollback to a revision from before a node replacement must keep the successor.
+    needed_ids = {
+        item.id for item in list_replacements(operations) if revisions and item.revision > revisions[-1].number
+    }
+    expired_ids = _iter_expired_operations(cluster, operations, replaced_nodes, before)
+    operation_ids = [operation_id for operation_id in expired_ids if operation_id not in needed_ids]
     repositories.operations.remove_many(operation_ids)
     if cluster is None:
         return len(operation_ids)
-    revisions = repositories.clusters.list_revisions(name)
     needed = _iter_needed_revisions(cluster, revisions, operations, repositories.snapshots.all(name))
     numbers = set(_iter_old_revisions(revisions, before)) - set(needed)
     repositories.clusters.remove_revisions(name, numbers)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
@@ -9,6 +10,8 @@ import yaml
 
 from fairlead_controller.api.actions.rollback.targets import read_target
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, UpgradeSettings
+from fairlead_controller.process.history_expiry import RETENTION_SECONDS, expire_cluster_history
 from fairlead_controller.store.port import RECENT_OPERATIONS, Repositories
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.planner.world import build_spec
@@ -37,6 +40,10 @@ class History:
         text = yaml.safe_dump(spec.model_dump(mode="json", by_alias=True, exclude_defaults=True))
         cluster = self.repositories.clusters.add_revision(spec, text, {}, 0.0)
         self.add_operation(OperationKind.APPLY, cluster.revision, old, new)
+
+    def set_upgrade(self, settings: UpgradeSettings) -> None:
+        rolling = RollingOperation("id", RollingKind.UPGRADE, "images", upgrade=settings)
+        self.repositories.clusters.set_operations(replace(self.repositories.clusters.get(NAME), rolling=rolling))
 
     def undo(self, number: int) -> tuple[str, int]:
         """Return the target's control plane nodes, and the number of its notes."""
@@ -71,7 +78,30 @@ def test_default_target_skips_a_replacement_after_many_operations() -> None:
             history.add_revision(*change)
         for _ in range(RECENT_OPERATIONS):
             history.add_operation(OperationKind.REBOOT, 3)
+        expire_cluster_history(repositories, NAME, 2 * RETENTION_SECONDS)
         assert history.undo(0) == ("d", 1)
+
+    MemoryStore().now(check)
+
+
+def test_default_target_during_an_upgrade_is_never_older_than_the_upgrade() -> None:
+    def check(repositories: Repositories) -> None:
+        history = History(repositories)
+        for change in [("a",), ("abc",), ("dbc", "a", "d")]:
+            history.add_revision(*change)
+        history.set_upgrade(UpgradeSettings(previous_revision=2))
+        assert history.undo(0) == ("dbc", 1)
+
+    MemoryStore().now(check)
+
+
+def test_undo_of_an_upgrade_with_other_changes_keeps_the_current_nodes() -> None:
+    def check(repositories: Repositories) -> None:
+        history = History(repositories)
+        for change in [("abc",), ("dbc", "a", "d"), ("dac", "b", "a"), ("eac", "d", "e")]:
+            history.add_revision(*change)
+        history.set_upgrade(UpgradeSettings(previous_revision=1, has_other_changes=True))
+        assert history.undo(0) == ("eac", 0)
 
     MemoryStore().now(check)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.api.actions.restore.versions import check_source
-from fairlead_controller.api.actions.rollback.targets import check_minor_version, choose_default_revision
+from fairlead_controller.api.actions.rollback.targets import check_minor_version
 from fairlead_controller.model.backups.snapshot import (
     CopyLocation,
     SnapshotCopy,
@@ -79,10 +79,6 @@ def test_superseding_restore_rolls_back_to_the_original_state_unless_the_data_wa
 
     assert plan_second(first) == replace(first, source_revision=10)
     assert plan_second(replace(first, is_switched=True)) == VersionChange(10, 10, DataVersion(10, OLD))
-
-
-def test_default_rollback_target_is_from_before_the_upgrade() -> None:
-    assert [choose_default_revision(cluster) for cluster in (AFTER, build_rolling_cluster("images"))] == [8, 2]
 
 
 def test_refused_rollback_names_the_newest_usable_snapshot_of_the_old_version() -> None:

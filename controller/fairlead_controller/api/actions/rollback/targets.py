@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
 
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
 from fairlead_controller.api.actions.replacement_spec import rename_control_plane_node
 from fairlead_controller.api.actions.restore.versions import build_revision
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.operation import Operation, OperationKind
+from fairlead_controller.model.operation import Operation, list_replacements
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.desired.helm_releases import omit_helm_release_files
 from fairlead_controller.plan.operations.conflicts import Request
@@ -39,8 +38,10 @@ class RollbackTarget:
 def read_target(repositories: Repositories, name: str, number: int, schemas: SchemaLookup) -> RollbackTarget:
     """Return a cluster's revision by number, or the default target for 0. Raises `Missing` or `Refused`."""
     newest = require_active_cluster(repositories, name, Request.CONTROL)
-    replacements = _list_replacements(repositories, name)
-    number = number or _skip_equivalent(repositories, replacements, newest, choose_default_revision(newest))
+    replacements = list_replacements(repositories.operations.all(name, limit=ALL_OPERATIONS))
+    rolling = find_upgrade(newest)
+    if not number:
+        number = rolling.upgrade.previous_revision if rolling else _skip_equivalent(repositories, replacements, newest)
     is_earlier = 0 < number < newest.revision
     target = repositories.clusters.get(name, number) if is_earlier else None
     revision = repositories.clusters.get_revision(name, number) if is_earlier else None
@@ -48,7 +49,6 @@ def read_target(repositories: Repositories, name: str, number: int, schemas: Sch
         raise _build_not_found_error(newest, number)
     check_minor_version(newest, target, repositories.snapshots.all(name))
     spec_yaml = revision.spec_yaml
-    rolling = find_upgrade(newest)
     if (
         rolling
         and rolling.upgrade.has_other_changes
@@ -57,15 +57,9 @@ def read_target(repositories: Repositories, name: str, number: int, schemas: Sch
         # Changes that have passed the upgrade, such as the removal of a user, are not part of it.
         merged, spec_yaml = build_revision(repositories, newest, target, schemas)
         target = replace(merged, revision=number)
+        replacements = []  # The merged spec has the current nodes.
     source = _keep_successors(replacements, newest, target, spec_yaml)
     return RollbackTarget(replace(target, spec=source.spec), source)
-
-
-def _list_replacements(repositories: Repositories, name: str) -> list[Operation]:
-    """Return a cluster's node replacements, oldest first. Those before a deletion belong to an earlier cluster."""
-    operations = repositories.operations.all(name, limit=ALL_OPERATIONS)
-    own = takewhile(lambda operation: operation.kind is not OperationKind.DELETE, operations)
-    return [operation for operation in own if operation.successor][::-1]
 
 
 def _keep_successors(replacements: Sequence[Operation], newest: Cluster, target: Cluster, spec_yaml: str) -> SpecSource:
@@ -90,20 +84,13 @@ def _keep_successors(replacements: Sequence[Operation], newest: Cluster, target:
     return SpecSource(spec_yaml, spec, target.files, f"revision {target.revision}", notes)
 
 
-def choose_default_revision(cluster: Cluster) -> int:
-    """Return the revision from before the cluster's unfinished minor upgrade, or else its previous revision."""
-    rolling = find_upgrade(cluster)
-    return rolling.upgrade.previous_revision if rolling else cluster.revision - 1
-
-
-def _skip_equivalent(
-    repositories: Repositories, replacements: Sequence[Operation], newest: Cluster, number: int
-) -> int:
+def _skip_equivalent(repositories: Repositories, replacements: Sequence[Operation], newest: Cluster) -> int:
     """Return the revision before those that differ from the newest only by a Helm retry or a node replacement."""
 
     def get_content(cluster: Cluster) -> tuple[object, ...]:
         return cluster.spec, omit_helm_release_files(cluster.files), cluster.edition, cluster.image_pins
 
+    number = newest.revision - 1
     while number > 1 and (earlier := repositories.clusters.get(newest.name, number)):
         revision = repositories.clusters.get_revision(newest.name, number)
         assert revision is not None
