@@ -96,7 +96,8 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
     },
     Edition.APPLICATION_UPTIME: {
         "kube-controller-manager": "uses another API server while the local one restarts, and marks a silent node "
-        "NotReady after 20 seconds instead of 50 (not on Kubernetes 1.36 with one control plane node)",
+        "NotReady after 20 seconds instead of 50 (not with one control plane node on Kubernetes 1.36 or with "
+        "`emulated-version`)",
         "kube-scheduler": "uses another API server while the local one restarts, and spreads a workload's replicas "
         "over nodes, even if one node has more free resources",
         "kubelet": "reports every 5 seconds instead of 10, pulls up to 3 images at a time, and with the reserves "

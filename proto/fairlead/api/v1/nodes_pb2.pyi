@@ -1722,7 +1722,7 @@ class CreateTokenRequest(_message.Message):
     cluster: _builtins.str
     """The cluster that nodes joining with the token are intended for, if any."""
     ttl_seconds: _builtins.int
-    """The lifetime of the token, in seconds. Default: 1 hour. Maximum: 7 days."""
+    """The lifetime of the token, in seconds. Default: 1 hour. Maximum: 7 days, or 730 days with `pool`."""
     count: _builtins.int
     """The maximum number of servers that can join with the token, once each. Default: 1. Maximum: 1000."""
     approve: _builtins.bool

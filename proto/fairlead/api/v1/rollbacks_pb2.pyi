@@ -94,7 +94,8 @@ class UndoRolloutRequest(_message.Message):
     """The resource name of the cluster, in the format `clusters/NAME`."""
     revision: _builtins.int
     """The revision to return to. 0 selects the revision from before an unfinished minor upgrade, or else the previous
-    revision. During a rotation, only 0 is accepted, and undoes the rotation.
+    revision, skipping node replacements and Helm retries. During a rotation, only 0 is accepted, and undoes the
+    rotation.
     """
     validate_only: _builtins.bool
     """If true, returns a preview and changes nothing (dry run)."""
