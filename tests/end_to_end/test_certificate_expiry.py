@@ -114,8 +114,16 @@ def assert_new_workload_works(servers: LabCluster, name: str) -> None:
     eventually(lambda: kube.try_run("top", "pod", "web").ok, "metrics-server has scraped the new pod")
 
 
-def test_hung_components_are_restarted(servers: LabCluster) -> None:
-    wait_for_liveness_restarts(servers, hang_components(servers, LAB.nodes[-1]))
+def test_hung_components_are_restarted(servers: LabCluster, first: FirstState) -> None:
+    """A leader on another node exits if it was connected to the node's API server, which stops responding."""
+    hung = hang_components(servers, LAB.nodes[-1])
+    taints = ("get", "node", hung.node, "--request-timeout=10s", "--output=jsonpath={.spec.taints}")
+    eventually(lambda: "unreachable" in servers.kubectl.try_run(*taints).output, "a leader has noticed the node")
+    runs = list_runs(servers)
+    restarted = {run.split()[0] for before, after in zip(first.runs, runs, strict=True) for run in before ^ after}
+    assert restarted <= {"/fairlead-kube-controller-manager", "/fairlead-kube-scheduler"}
+    first.runs[:] = runs
+    wait_for_liveness_restarts(servers, hung)
 
 
 def test_components_work_on_open_connections_after_the_expiry(servers: LabCluster, first: FirstState) -> None:
