@@ -14,6 +14,7 @@ from urllib.parse import quote
 
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
+from fairlead_agent.components.workload_controllers import wait_for_renewal
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.http_client import decode_object, extract_error_message
@@ -28,7 +29,8 @@ CORDON_ANNOTATION = "fairlead/drained"
 """Marks a Node that an assignment cordoned for a drain. Only such a Node is uncordoned afterward."""
 MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
 EVICTION_WAIT_SECONDS, POLL_INTERVAL_SECONDS = 3.0, 0.5
-"""How long one call waits for evicted pods to terminate, and how often it checks."""
+"""How long one call waits for a leader or for evicted pods to terminate, and how often it checks the pods."""
+_NO_LEADER = "no kube-controller-manager is working yet, so Services would keep sending requests to the pod"
 Pod = Mapping[str, Any]
 
 
@@ -111,6 +113,10 @@ class NodeDrainer:
     async def _evict_pods(self, node: str, ready: bool) -> tuple[PodLeft, ...]:
         """Evict the pods of a Node, wait briefly for them to terminate, and return those that remain."""
         pods = await self._list_pods_to_evict(node, ready)
+        running = {pod["metadata"]["uid"] for pod in pods if "deletionTimestamp" not in pod["metadata"]}
+        if ready and running and not await wait_for_renewal(self._api, self._eviction_wait):
+            reasons = (_NO_LEADER if pod["metadata"]["uid"] in running else "" for pod in pods)
+            return tuple(map(summarize_remaining_pod, pods, reasons))
         refusals = await asyncio.gather(*(self._evict_pod(pod) for pod in pods))
         blocked = {pod["metadata"]["uid"]: reason for pod, reason in zip(pods, refusals, strict=True)}
         loop = asyncio.get_running_loop()

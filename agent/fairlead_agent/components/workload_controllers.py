@@ -7,6 +7,8 @@ not depend on the leader's clock.
 
 from __future__ import annotations
 
+import asyncio
+import math
 import time
 from collections.abc import Callable, Mapping
 from datetime import datetime
@@ -21,6 +23,7 @@ SETTLE_SECONDS = 10
 RECENT_RENEWAL_SECONDS = 10
 MAX_WAIT_SECONDS = 120
 """A flag can select another Lease. A failed kube-controller-manager is reported as a component."""
+POLL_INTERVAL_SECONDS = 0.25
 
 
 class WorkloadControllers:
@@ -48,6 +51,26 @@ class WorkloadControllers:
             self._last_renewal = lease.get("renewTime") or ""
         self._has_started |= self._monotonic() >= self._deadline
         return self._has_started
+
+
+async def wait_for_renewal(api: KubernetesApi, seconds: float) -> bool:
+    """Return whether a leader works now, or no leader uses the Lease. Raises `ApiFailure`.
+
+    A recent renewal is not enough, because its leader may have been replaced a moment ago.
+    """
+
+    async def read_lease() -> Mapping[str, Any]:
+        return (await api.get(LEASE_PATH) or {}).get("spec") or {}
+
+    first_renewal = (await read_lease()).get("renewTime")
+    if not first_renewal or time.time() - datetime.fromisoformat(first_renewal).timestamp() > MAX_WAIT_SECONDS:
+        return True
+    for _ in range(math.ceil(seconds / POLL_INTERVAL_SECONDS)):
+        await asyncio.sleep(min(POLL_INTERVAL_SECONDS, seconds))
+        lease = await read_lease()
+        if lease.get("renewTime") != first_renewal:
+            return is_leader_working(lease, first_renewal, time.time())
+    return False
 
 
 def is_leader_working(lease: Mapping[str, Any], previous_renewal: str, now: float) -> bool:

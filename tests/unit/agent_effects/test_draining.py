@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from fairlead_agent.components.draining import CORDON_ANNOTATION, NodeDrainer
+from fairlead_agent.components.workload_controllers import LEASE_PATH
 from fairlead_agent.effects import HostFailure
 from fairlead_testing.agent.http_server import DirectoryCa, StubHttpServer
 from fairlead_wire.protocol.draining import PodLeft, build_drain_spec, describe_remaining_pods
@@ -94,6 +97,38 @@ async def test_blocking_disruption_budget_is_named(drains: NodeDrainer, apiserve
     assert (result.applied, result.retry, result.in_progress) == (False, True, True)
     assert "shop/db-0" in result.message
     assert result.message.endswith(": the disruption budget db needs 1 healthy pods and has 1 currently")
+
+
+@pytest.mark.parametrize(
+    ("acquired_ago", "renewed_ago", "is_evicted"),
+    [
+        pytest.param(600, (1, 0), True, id="working"),
+        pytest.param(600, (1, 1), False, id="just-stopped"),
+        pytest.param(2, (1, 0), False, id="starting"),
+        pytest.param(900, (600, 600), True, id="abandoned"),
+    ],
+)
+async def test_pods_are_evicted_only_while_a_controller_manager_can_update_services(
+    drains, apiserver, acquired_ago, renewed_ago, is_evicted
+) -> None:
+    now, renewals = time.time(), list(renewed_ago)
+
+    def format_time(seconds_ago):
+        return datetime.fromtimestamp(now - seconds_ago, UTC).isoformat()
+
+    class RenewingAnswers(dict[str, Any]):
+        def get(self, path: str, default: Any = None, /) -> Any:
+            if path != LEASE_PATH:
+                return super().get(path, default)
+            renewed = format_time(renewals.pop(0) if len(renewals) > 1 else renewals[0])
+            times = {"acquireTime": format_time(acquired_ago), "renewTime": renewed}
+            return 200, json.dumps({"spec": {"holderIdentity": "web-1", "leaseTransitions": 1, **times}})
+
+    apiserver.answers = RenewingAnswers(apiserver.answers)
+    apiserver.answers["/api/v1/namespaces/shop/pods/web/eviction"] = (201, "{}")
+    set_pods(apiserver, build_pod("web"))
+    [pod] = await drains.drain("web-2")
+    assert (bool(list_request_paths(apiserver, "POST")), not pod.held_by) == (is_evicted, is_evicted)
 
 
 async def test_pod_recreated_under_same_name_is_protected(drains: NodeDrainer, apiserver: StubHttpServer) -> None:
