@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
-from fairlead_agent.components.workload_controllers import wait_for_renewal
+from fairlead_agent.components.workload_controllers import LeaderCheck
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.http_client import decode_object, extract_error_message
@@ -22,7 +22,7 @@ from fairlead_agent.kubernetes.client import KubernetesApi, unless_missing
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.object_fields import get_controller, get_list
 from fairlead_wire.protocol.assignment import ObjectSpec
-from fairlead_wire.protocol.draining import PodLeft, describe_remaining_pods
+from fairlead_wire.protocol.draining import AWAITING_LEADER, PodLeft, describe_remaining_pods
 from fairlead_wire.protocol.object_targets import NodeDrain
 
 CORDON_ANNOTATION = "fairlead/drained"
@@ -30,7 +30,6 @@ CORDON_ANNOTATION = "fairlead/drained"
 MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
 EVICTION_WAIT_SECONDS, POLL_INTERVAL_SECONDS = 3.0, 0.5
 """How long one call waits for a leader or for evicted pods to terminate, and how often it checks the pods."""
-_NO_LEADER = "no kube-controller-manager is working yet, so Services would keep sending requests to the pod"
 Pod = Mapping[str, Any]
 
 
@@ -52,6 +51,7 @@ class NodeDrainer:
         endpoint = Endpoint(host, port, ca=ca, certificate=certificate)
         self._calls = HttpCalls(endpoint, paths, "drains")
         self._api = KubernetesApi(self._calls)
+        self._leader_check = LeaderCheck(self._api)
         self._eviction_wait = eviction_wait
 
     async def cordon(self, node: str, cordoned: bool) -> None:
@@ -114,8 +114,8 @@ class NodeDrainer:
         """Evict the pods of a Node, wait briefly for them to terminate, and return those that remain."""
         pods = await self._list_pods_to_evict(node, ready)
         running = {pod["metadata"]["uid"] for pod in pods if "deletionTimestamp" not in pod["metadata"]}
-        if ready and running and not await wait_for_renewal(self._api, self._eviction_wait):
-            reasons = (_NO_LEADER if pod["metadata"]["uid"] in running else "" for pod in pods)
+        if ready and running and not await self._leader_check.passes(self._eviction_wait):
+            reasons = (AWAITING_LEADER if pod["metadata"]["uid"] in running else "" for pod in pods)
             return tuple(map(summarize_remaining_pod, pods, reasons))
         refusals = await asyncio.gather(*(self._evict_pod(pod) for pod in pods))
         blocked = {pod["metadata"]["uid"]: reason for pod, reason in zip(pods, refusals, strict=True)}

@@ -23,6 +23,8 @@ SETTLE_SECONDS = 10
 RECENT_RENEWAL_SECONDS = 10
 MAX_WAIT_SECONDS = 120
 """A flag can select another Lease. A failed kube-controller-manager is reported as a component."""
+MAX_GAP_SECONDS = 60
+"""After a longer gap between two checks, such as an outage of the API, a new leader gets the whole wait again."""
 POLL_INTERVAL_SECONDS = 0.25
 
 
@@ -53,24 +55,39 @@ class WorkloadControllers:
         return self._has_started
 
 
-async def wait_for_renewal(api: KubernetesApi, seconds: float) -> bool:
-    """Return whether a leader works now, or no leader uses the Lease. Raises `ApiFailure`.
+class LeaderCheck:
+    """Checks repeatedly whether a leader works right now, and gives up after `MAX_WAIT_SECONDS` without one."""
 
-    A recent renewal is not enough, because its leader may have been replaced a moment ago.
-    """
+    def __init__(self, api: KubernetesApi, monotonic: Callable[[], float] = time.monotonic) -> None:
+        self._api = api
+        self._monotonic = monotonic
+        self._first_miss = self._last_miss = -math.inf
 
-    async def read_lease() -> Mapping[str, Any]:
-        return (await api.get(LEASE_PATH) or {}).get("spec") or {}
+    async def passes(self, seconds: float) -> bool:
+        """Wait up to `seconds` for a leader, and return whether the caller may continue. Raises `ApiFailure`."""
+        if await self._wait_for_renewal(seconds):
+            self._last_miss = -math.inf
+            return True
+        now = self._monotonic()
+        if now - self._last_miss > MAX_GAP_SECONDS:
+            self._first_miss = now
+        self._last_miss = now
+        return now - self._first_miss >= MAX_WAIT_SECONDS
 
-    first_renewal = (await read_lease()).get("renewTime")
-    if not first_renewal or time.time() - datetime.fromisoformat(first_renewal).timestamp() > MAX_WAIT_SECONDS:
-        return True
-    for _ in range(math.ceil(seconds / POLL_INTERVAL_SECONDS)):
-        await asyncio.sleep(min(POLL_INTERVAL_SECONDS, seconds))
-        lease = await read_lease()
-        if lease.get("renewTime") != first_renewal:
-            return is_leader_working(lease, first_renewal, time.time())
-    return False
+    async def _wait_for_renewal(self, seconds: float) -> bool:
+        """A recent renewal is not enough, because its leader may have been replaced a moment ago."""
+        first_renewal = (await self._read_lease()).get("renewTime")
+        if not first_renewal:
+            return True
+        for _ in range(math.ceil(seconds / POLL_INTERVAL_SECONDS)):
+            await asyncio.sleep(min(POLL_INTERVAL_SECONDS, seconds))
+            lease = await self._read_lease()
+            if lease.get("renewTime") != first_renewal:
+                return is_leader_working(lease, first_renewal, time.time())
+        return False
+
+    async def _read_lease(self) -> Mapping[str, Any]:
+        return (await self._api.get(LEASE_PATH) or {}).get("spec") or {}
 
 
 def is_leader_working(lease: Mapping[str, Any], previous_renewal: str, now: float) -> bool:

@@ -15,6 +15,8 @@ from fairlead_wire.protocol.task import to_canonical_json
 
 MAX_LISTED_PODS = 3
 """The maximum number of pods that a message names."""
+AWAITING_LEADER = "waiting for kube-controller-manager, which removes evicted pods from their Services"
+"""The reason for a pod that no PodDisruptionBudget holds."""
 
 
 @dataclass(frozen=True)

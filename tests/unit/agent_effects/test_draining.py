@@ -105,7 +105,7 @@ async def test_blocking_disruption_budget_is_named(drains: NodeDrainer, apiserve
         pytest.param(600, (1, 0), True, id="working"),
         pytest.param(600, (1, 1), False, id="just-stopped"),
         pytest.param(2, (1, 0), False, id="starting"),
-        pytest.param(900, (600, 600), True, id="abandoned"),
+        pytest.param(900, (600, 600), False, id="after-an-outage"),
     ],
 )
 async def test_pods_are_evicted_only_while_a_controller_manager_can_update_services(

@@ -26,7 +26,7 @@ from fairlead_controller.plan.placement.nodes import place_nodes
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Invalid, Refused
 from fairlead_wire.protocol.codec import from_message, to_message
-from fairlead_wire.protocol.draining import PodLeft, describe_remaining_pods
+from fairlead_wire.protocol.draining import AWAITING_LEADER, PodLeft, describe_remaining_pods
 from fairlead_wire.reasons import Reason
 
 INSTRUCTION_TIMEOUT_SECONDS = 60.0
@@ -224,12 +224,11 @@ def resolve_drain_timeout(requested: int) -> int:
 
 
 def _build_drain_timeout_error(name: str, seconds: int, remaining: Sequence[PodLeft]) -> Refused:
-    is_blocked = any(pod.held_by for pod in remaining)
-    remedy = (
-        "Add replicas on other nodes or relax the PodDisruptionBudget"
-        if is_blocked
-        else "Inspect the pods with `kubectl describe pod` or increase `--drain-timeout`"
-    )
+    remedy = "Inspect the pods with `kubectl describe pod` or increase `--drain-timeout`"
+    if any(pod.held_by == AWAITING_LEADER for pod in remaining):
+        remedy = "Check kube-controller-manager with `fairlead status` or increase `--drain-timeout`"
+    elif any(pod.held_by for pod in remaining):
+        remedy = "Add replicas on other nodes or relax the PodDisruptionBudget"
     return Refused(
         f"Draining {name} timed out after {seconds} s: {describe_remaining_pods(remaining)}.",
         f"{remedy}, then drain the node again. It stays cordoned until you run `fairlead node uncordon {name}`.",
