@@ -37,10 +37,7 @@ def expire_cluster_history(repositories: Repositories, name: str, now: float) ->
     operations = repositories.operations.all(name, limit=ALL_OPERATIONS)
     replaced_nodes = repositories.operations.list_nodes_with_failed_replacement()
     revisions = repositories.clusters.list_revisions(name) if cluster else []
-    # A rollback to a revision from before a node replacement must keep the successor.
-    needed_ids = {
-        item.id for item in list_replacements(operations) if revisions and item.revision > revisions[-1].number
-    }
+    needed_ids = set(_iter_needed_replacements(cluster, revisions, operations) if cluster else ())
     expired_ids = _iter_expired_operations(cluster, operations, replaced_nodes, before)
     operation_ids = [operation_id for operation_id in expired_ids if operation_id not in needed_ids]
     repositories.operations.remove_many(operation_ids)
@@ -92,6 +89,16 @@ def _iter_needed_revisions(
             yield from (change.source_revision, change.previous_revision, change.data.revision)
             if change.rolling:
                 yield change.rolling.upgrade.previous_revision
+
+
+def _iter_needed_replacements(
+    cluster: Cluster, revisions: Sequence[RevisionSummary], operations: Sequence[Operation]
+) -> Iterator[str]:
+    """Yield the IDs of the node replacements whose successor a rollback must keep."""
+    versions = (cluster.spec.spec.kubernetes, cluster.rolling.upgrade.from_version if cluster.rolling else "")
+    minors = {get_minor_version(version) for version in versions if version}
+    oldest = min((item.number for item in revisions if get_minor_version(item.kubernetes) in minors), default=0)
+    yield from (operation.id for operation in list_replacements(operations) if operation.revision > oldest)
 
 
 def _iter_expired_operations(
