@@ -41,6 +41,7 @@ TLS_PORTS = (
     ports.SCHEDULER,
     443,  # Services: the API server for pods, and metrics-server for the API server
 )
+TLS_SELECTOR = " or ".join(f"dport = :{port}" for port in TLS_PORTS)
 LIST_COMPONENTS = "docker ps --quiet --filter label=fairlead.component"
 
 
@@ -88,10 +89,9 @@ def list_runs(servers: LabCluster) -> list[set[str]]:
     return [set(servers.shell(node, script).splitlines()) for node in UNTOUCHED_NODES]
 
 
-def run_ss(node: str, *options: str) -> str:
+def run_ss(node: str, *options: str, selector: str = TLS_SELECTOR) -> str:
     """Run `ss` on the TLS connections that the components of a lab server have opened."""
     enter = ("nsenter", f"--net={get_process_directory(node)}/ns/net")
-    selector = " or ".join(f"dport = :{port}" for port in TLS_PORTS)
     command = (*enter, "ss", "--tcp", "--numeric", "--no-header", *options, "state", "established", f"( {selector} )")
     return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
 
@@ -118,7 +118,13 @@ def test_hung_components_are_restarted(servers: LabCluster, first: FirstState) -
     """A leader on another node exits if it was connected to the node's API server, which stops responding."""
     hung = hang_components(servers, LAB.nodes[-1])
     taints = ("get", "node", hung.node, "--request-timeout=10s", "--output=jsonpath={.spec.taints}")
-    eventually(lambda: "unreachable" in servers.kubectl.try_run(*taints).output, "a leader has noticed the node")
+
+    def has_leader_noticed() -> bool:
+        for node in UNTOUCHED_NODES:  # A standby would otherwise wait for that API server until it recovers.
+            run_ss(node, "--kill", selector=f"dst {servers.address(hung.node)}:{ports.APISERVER}")
+        return "unreachable" in servers.kubectl.try_run(*taints).output
+
+    eventually(has_leader_noticed, "a leader has noticed the node")
     runs = list_runs(servers)
     restarted = {run.split()[0] for before, after in zip(first.runs, runs, strict=True) for run in before ^ after}
     assert restarted <= {"/fairlead-kube-controller-manager", "/fairlead-kube-scheduler"}
