@@ -247,7 +247,7 @@ class Soak:
             self.wait_for("the cluster is ready", lambda: is_cluster_ready(client), period=0.1)
 
     def wait_for_current_routes(self) -> None:
-        """Wait until every node follows changes again, as the preview of a restore tells the user to do.
+        """Wait until every node serves a new route. The restore preview tells users to wait before they deploy.
 
         After an outage of the API, Traefik and kube-proxy resume their watches with a backoff of up to 2 minutes.
         """
