@@ -42,6 +42,8 @@ PLAN = "fairlead plan -f cluster.yaml --skip-check etcd-disk"
 APPLY = "fairlead apply -f cluster.yaml -y --skip-check etcd-disk"
 WORKLOAD_KUBECONFIG = "workload.kubeconfig"
 WAIT_SECONDS = 600
+ROUTE_SECONDS = 150
+"""The 2 minutes that the restore preview names, and the time in which any new route starts to work."""
 CLUSTER_CIDRS = ("10.96.0.0/12", "10.244.0.0/16")
 """The default Service and pod CIDRs, which no route of a lab server overlaps."""
 _LIST_COMPONENTS = "docker inspect $(docker ps -q --filter label=fairlead.component)"
@@ -261,7 +263,7 @@ class Soak:
                 return False
 
         self.apply_objects(*objects)
-        self.wait_for("every node serves new routes", are_served)
+        wait_until(are_served, description="every node serves new routes", timeout=ROUTE_SECONDS, advice=str, period=1)
         self.kubectl("delete -f objects.yaml")
 
     def wait_for_workload(self) -> None:

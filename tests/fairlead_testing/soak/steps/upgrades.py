@@ -10,7 +10,7 @@ from fairlead_testing.soak.checks import assert_cluster_is_settled
 from fairlead_testing.soak.cluster import APPLY, CLUSTER, CURRENT_VERSION, PLAN, PREVIOUS_VERSION, Soak
 from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.step import Step
-from fairlead_testing.soak.steps.maintenance import DRAIN_LIMITS, block_drains, watch_waves
+from fairlead_testing.soak.steps.maintenance import DRAIN_LIMITS, block_drains, upgrade_chart, watch_waves
 
 BAD_FLAG = "goaway-chance"
 """The API server refuses to start with a value above 0.02, which only a rehearsal can find."""
@@ -46,9 +46,13 @@ def upgrade_minor_version(soak: Soak) -> None:
 
 
 def restore_previous_version(soak: Soak) -> None:
-    """Restore a snapshot that is older than the upgrade, and than every step since."""
+    """Restore a snapshot that is older than the upgrade, the site's version, and every step since.
+
+    The restore reverts the site's release, so the cluster is not ready until the user decides about the chart's hooks.
+    """
     if soak.model.version == PREVIOUS_VERSION:
         upgrade_minor_version(soak)
+    upgrade_chart(soak)
     snapshot, created = soak.model.snapshot_before_upgrade
     revisions = soak.user.json(f"fairlead rollout history {CLUSTER}")
     previous = max(item["number"] for item in revisions if item["kubernetes_version"] == PREVIOUS_VERSION)
@@ -57,10 +61,11 @@ def restore_previous_version(soak: Soak) -> None:
     soak.allow_rollback(Probe.API, created)
     soak.model.version = PREVIOUS_VERSION
     soak.edit_spec(kubernetes=PREVIOUS_VERSION)
-    soak.wait_until_ready()
-    assert_cluster_is_settled(soak)
+    soak.wait_for("status asks about the hooks", lambda: "--chart-hooks" in soak.user.read_output("fairlead status"))
     soak.wait_for_current_routes()
     soak.user.run(f"{APPLY} --chart-hooks skip")
+    soak.wait_until_ready()
+    assert_cluster_is_settled(soak)
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
 
 
