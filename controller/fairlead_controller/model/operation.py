@@ -103,7 +103,7 @@ def find_last_successful_apply(operations: Iterable[Operation]) -> Operation | N
 
 
 def list_replacements(operations: Iterable[Operation]) -> list[Operation]:
-    """Return the node replacements among a cluster's operations, which are given newest first, in reverse order.
+    """Return a cluster's node replacements, oldest first. `operations` must be newest first.
 
     Those before a deletion belong to an earlier cluster.
     """

@@ -7,6 +7,7 @@ Users never expire, because a user's record keeps revoked certificates invalid.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import pairwise
 
@@ -37,7 +38,7 @@ def expire_cluster_history(repositories: Repositories, name: str, now: float) ->
     operations = repositories.operations.all(name, limit=ALL_OPERATIONS)
     replaced_nodes = repositories.operations.list_nodes_with_failed_replacement()
     revisions = repositories.clusters.list_revisions(name) if cluster else []
-    needed_ids = set(_iter_needed_replacements(cluster, revisions, operations) if cluster else ())
+    needed_ids = set(_iter_needed_replacements(revisions, operations))
     expired_ids = _iter_expired_operations(cluster, operations, replaced_nodes, before)
     operation_ids = [operation_id for operation_id in expired_ids if operation_id not in needed_ids]
     repositories.operations.remove_many(operation_ids)
@@ -91,13 +92,12 @@ def _iter_needed_revisions(
                 yield change.rolling.upgrade.previous_revision
 
 
-def _iter_needed_replacements(
-    cluster: Cluster, revisions: Sequence[RevisionSummary], operations: Sequence[Operation]
-) -> Iterator[str]:
-    """Yield the IDs of the node replacements whose successor a rollback must keep."""
-    versions = (cluster.spec.spec.kubernetes, cluster.rolling.upgrade.from_version if cluster.rolling else "")
-    minors = {get_minor_version(version) for version in versions if version}
-    oldest = min((item.number for item in revisions if get_minor_version(item.kubernetes) in minors), default=0)
+def _iter_needed_replacements(revisions: Sequence[RevisionSummary], operations: Sequence[Operation]) -> Iterator[str]:
+    """Yield the IDs of the node replacements that a rollback to a stored revision must not revert.
+
+    Revisions of other minor versions count too, because a restore can return to their version.
+    """
+    oldest = min((item.number for item in revisions), default=math.inf)
     yield from (operation.id for operation in list_replacements(operations) if operation.revision > oldest)
 
 

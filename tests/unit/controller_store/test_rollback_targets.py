@@ -33,8 +33,8 @@ class History:
             Operation(str(self.count), NAME, kind, revision, state, created_at=self.count, node=old, successor=new)
         )
 
-    def add_revision(self, nodes: str, old: str = "", new: str = "") -> None:
-        spec = build_spec()
+    def add_revision(self, nodes: str, old: str = "", new: str = "", **fields: str) -> None:
+        spec = build_spec(**fields)
         control_plane = spec.spec.control_plane.model_copy(update={"nodes": tuple(nodes)})
         spec = spec.model_copy(update={"spec": spec.spec.model_copy(update={"control_plane": control_plane})})
         text = yaml.safe_dump(spec.model_dump(mode="json", by_alias=True, exclude_defaults=True))
@@ -80,6 +80,36 @@ def test_default_target_skips_a_replacement_after_many_operations() -> None:
             history.add_operation(OperationKind.REBOOT, 3)
         expire_cluster_history(repositories, NAME, 2 * RETENTION_SECONDS)
         assert history.undo(0) == ("d", 1)
+
+    MemoryStore().now(check)
+
+
+def test_replacement_is_kept_for_the_revisions_that_a_restore_to_the_previous_minor_version_brings_back() -> None:
+    def check(repositories: Repositories) -> None:
+        history = History(repositories)
+        for change in [("abc",), ("dbc", "a", "d")]:
+            history.add_revision(*change, kubernetes="v1.36.8")
+        history.add_revision("dbc", kubernetes="v1.37.2")
+        for _ in range(RECENT_OPERATIONS):
+            history.add_operation(OperationKind.REBOOT, 3)
+        expire_cluster_history(repositories, NAME, 2 * RETENTION_SECONDS)
+        history.add_revision("dbc", kubernetes="v1.36.8")
+        assert history.undo(1) == ("dbc", 1)
+
+    MemoryStore().now(check)
+
+
+def test_replacement_expires_with_the_revisions_before_it() -> None:
+    def check(repositories: Repositories) -> None:
+        history = History(repositories)
+        for change in [("abc",), ("dbc", "a", "d")]:
+            history.add_revision(*change)
+        history.add_revision("dbc")
+        for _ in range(RECENT_OPERATIONS):
+            history.add_operation(OperationKind.REBOOT, 3)
+        repositories.clusters.remove_revisions(NAME, {1})
+        expire_cluster_history(repositories, NAME, 2 * RETENTION_SECONDS)
+        assert not any(operation.successor for operation in repositories.operations.all(NAME, limit=1000))
 
     MemoryStore().now(check)
 
