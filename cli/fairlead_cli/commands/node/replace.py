@@ -123,8 +123,9 @@ async def _update_spec_file(client: Client, cluster: str, old: str, new: str, fi
     """Repeat the controller's change of `controlPlane.nodes` in the user's spec, so that the next apply keeps it."""
     try:
         names = (await get_config(client, cluster)).control_plane.nodes
-    except FairleadError:  # The replacement has started, so the command has not failed.
-        print_err(f"Cannot read the cluster's spec. If `controlPlane.nodes` in {file} lists {old}, change it to {new}.")
+    except FairleadError as error:  # The replacement has started, so the command has not failed.
+        print_err(f"Cannot read the cluster's spec. {error.message}")
+        print_err(f"If `controlPlane.nodes` in {file} lists {old}, change it to {new}.")
         return
     if new not in names:
         return
