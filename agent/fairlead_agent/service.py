@@ -298,7 +298,9 @@ async def _build_agent(config: AgentSettings, exit_stack: AsyncExitStack, superv
     prober = HostProber(paths)
     cluster = KubernetesApplier(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths=paths)
     members = EtcdMembershipClient(ETCD_CERTIFICATE, ETCD_CA, paths=paths)
-    drains = NodeDrainer(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths=paths)
+    drains = NodeDrainer(
+        APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths=paths, get_assignment=lambda: loop.view.assignment
+    )
     lister = ObjectLister(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths=paths)
     apiserver = connect_to_apiserver(APISERVER_CLIENT_CERTIFICATE, APISERVER_CA, paths)
     live_etcd = connect_to_live_member(paths)

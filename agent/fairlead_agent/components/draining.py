@@ -8,20 +8,20 @@ reported as such.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
 from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
-from fairlead_agent.components.workload_controllers import LeaderCheck
+from fairlead_agent.components.workload_controllers import wait_for_working_leader
 from fairlead_agent.effects import ApplyResult
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.http_client import decode_object, extract_error_message
 from fairlead_agent.kubernetes.client import KubernetesApi, unless_missing
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.kubernetes.object_fields import get_controller, get_list
-from fairlead_wire.protocol.assignment import ObjectSpec
+from fairlead_wire.protocol.assignment import Assignment, ObjectSpec
 from fairlead_wire.protocol.draining import AWAITING_LEADER, PodLeft, describe_remaining_pods
 from fairlead_wire.protocol.object_targets import NodeDrain
 
@@ -47,11 +47,12 @@ class NodeDrainer:
         port: int = 6443,
         paths: HostPaths | None = None,
         eviction_wait: float = EVICTION_WAIT_SECONDS,
+        get_assignment: Callable[[], Assignment] = Assignment,
     ) -> None:
         endpoint = Endpoint(host, port, ca=ca, certificate=certificate)
         self._calls = HttpCalls(endpoint, paths, "drains")
         self._api = KubernetesApi(self._calls)
-        self._leader_check = LeaderCheck(self._api)
+        self._get_assignment = get_assignment
         self._eviction_wait = eviction_wait
 
     async def cordon(self, node: str, cordoned: bool) -> None:
@@ -114,7 +115,11 @@ class NodeDrainer:
         """Evict the pods of a Node, wait briefly for them to terminate, and return those that remain."""
         pods = await self._list_pods_to_evict(node, ready)
         running = {pod["metadata"]["uid"] for pod in pods if "deletionTimestamp" not in pod["metadata"]}
-        if ready and running and not await self._leader_check.passes(self._eviction_wait):
+        if (
+            ready
+            and running
+            and not await wait_for_working_leader(self._api, self._get_assignment(), self._eviction_wait)
+        ):
             reasons = (AWAITING_LEADER if pod["metadata"]["uid"] in running else "" for pod in pods)
             return tuple(map(summarize_remaining_pod, pods, reasons))
         refusals = await asyncio.gather(*(self._evict_pod(pod) for pod in pods))

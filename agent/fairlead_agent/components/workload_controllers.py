@@ -13,18 +13,20 @@ import time
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any
+from urllib.parse import quote
 
 from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_agent.kubernetes.errors import ApiFailure
+from fairlead_wire.protocol.assignment import Assignment
 
-LEASE_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+_COMPONENT = "kube-controller-manager"
+_LEASE_PATH_FORMAT = "/apis/coordination.k8s.io/v1/namespaces/{}/leases/{}"
+LEASE_PATH = _LEASE_PATH_FORMAT.format("kube-system", _COMPONENT)
 SETTLE_SECONDS = 10
 """How long a new leader needs to start its controllers and update the workloads."""
 RECENT_RENEWAL_SECONDS = 10
 MAX_WAIT_SECONDS = 120
 """A flag can select another Lease. A failed kube-controller-manager is reported as a component."""
-MAX_GAP_SECONDS = 60
-"""After a longer gap between two checks, such as an outage of the API, a new leader gets the whole wait again."""
 POLL_INTERVAL_SECONDS = 0.25
 
 
@@ -55,39 +57,34 @@ class WorkloadControllers:
         return self._has_started
 
 
-class LeaderCheck:
-    """Checks repeatedly whether a leader works right now, and gives up after `MAX_WAIT_SECONDS` without one."""
+async def wait_for_working_leader(api: KubernetesApi, assignment: Assignment, seconds: float) -> bool:
+    """Wait up to `seconds` for a leader to renew its Lease, and return whether it works. Raises `ApiFailure`.
 
-    def __init__(self, api: KubernetesApi, monotonic: Callable[[], float] = time.monotonic) -> None:
-        self._api = api
-        self._monotonic = monotonic
-        self._first_miss = self._last_miss = -math.inf
+    A recent renewal is not enough, because its leader may have been replaced a moment ago.
+    """
+    path = _find_lease_path(assignment)
 
-    async def passes(self, seconds: float) -> bool:
-        """Wait up to `seconds` for a leader, and return whether the caller may continue. Raises `ApiFailure`."""
-        if await self._wait_for_renewal(seconds):
-            self._last_miss = -math.inf
-            return True
-        now = self._monotonic()
-        if now - self._last_miss > MAX_GAP_SECONDS:
-            self._first_miss = now
-        self._last_miss = now
-        return now - self._first_miss >= MAX_WAIT_SECONDS
+    async def read_lease() -> Mapping[str, Any]:
+        return (await api.get(path) or {}).get("spec") or {}
 
-    async def _wait_for_renewal(self, seconds: float) -> bool:
-        """A recent renewal is not enough, because its leader may have been replaced a moment ago."""
-        first_renewal = (await self._read_lease()).get("renewTime")
-        if not first_renewal:
-            return True
-        for _ in range(math.ceil(seconds / POLL_INTERVAL_SECONDS)):
-            await asyncio.sleep(min(POLL_INTERVAL_SECONDS, seconds))
-            lease = await self._read_lease()
-            if lease.get("renewTime") != first_renewal:
-                return is_leader_working(lease, first_renewal, time.time())
-        return False
+    first_renewal = (await read_lease()).get("renewTime")
+    if not first_renewal:
+        return True
+    for _ in range(math.ceil(seconds / POLL_INTERVAL_SECONDS)):
+        await asyncio.sleep(min(POLL_INTERVAL_SECONDS, seconds))
+        lease = await read_lease()
+        if lease.get("renewTime") != first_renewal:
+            return is_leader_working(lease, first_renewal, time.time())
+    return False
 
-    async def _read_lease(self) -> Mapping[str, Any]:
-        return (await self._api.get(LEASE_PATH) or {}).get("spec") or {}
+
+def _find_lease_path(assignment: Assignment) -> str:
+    """Return the path of the Lease that the flags of this node's kube-controller-manager select."""
+    task = assignment.find_task(_COMPONENT)
+    flags = dict(argument.partition("=")[::2] for argument in (task.args if task else ()))
+    namespace = flags.get("--leader-elect-resource-namespace", "kube-system")
+    name = flags.get("--leader-elect-resource-name", _COMPONENT)
+    return _LEASE_PATH_FORMAT.format(quote(namespace, safe=""), quote(name, safe=""))
 
 
 def is_leader_working(lease: Mapping[str, Any], previous_renewal: str, now: float) -> bool:

@@ -16,7 +16,7 @@ from fairlead_wire.protocol.task import to_canonical_json
 MAX_LISTED_PODS = 3
 """The maximum number of pods that a message names."""
 AWAITING_LEADER = "waiting for kube-controller-manager, which removes evicted pods from their Services"
-"""The reason for a pod that no PodDisruptionBudget holds."""
+"""The `held_by` value while a drain waits for a leader. Do not change it, because controllers compare the text."""
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,7 @@ from fairlead_testing.controller.fake_agent import FakeAgent, enroll, report_all
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
-from fairlead_wire.protocol.draining import PodLeft
+from fairlead_wire.protocol.draining import AWAITING_LEADER, PodLeft
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.protocol.object_targets import NodeDrain
 from fairlead_wire.protocol.task import TaskState
@@ -138,6 +138,14 @@ async def test_drain_timeout_names_the_blocking_pods() -> None:
         assert "shop/a" not in error.message
         assert "PodDisruptionBudget" in error.next_step
         assert error.reason == "NODE_NOT_EMPTY"
+
+
+async def test_drain_timeout_without_a_leader_blames_no_disruption_budget() -> None:
+    async with run_cluster() as world:
+        world.agents["lab-1"].pods["web-1"] = [PodLeft("shop/a", AWAITING_LEADER)]
+        error = await expect_error(world.drain(deadline_seconds=1))
+        assert "kube-controller-manager" in error.next_step
+        assert "PodDisruptionBudget" not in error.next_step
 
 
 async def test_a_removed_node_leaves_its_cluster_and_the_fleet() -> None:

@@ -15,7 +15,9 @@ from fairlead_agent.components.draining import CORDON_ANNOTATION, NodeDrainer
 from fairlead_agent.components.workload_controllers import LEASE_PATH
 from fairlead_agent.effects import HostFailure
 from fairlead_testing.agent.http_server import DirectoryCa, StubHttpServer
-from fairlead_wire.protocol.draining import PodLeft, build_drain_spec, describe_remaining_pods
+from fairlead_wire.protocol.assignment import Assignment
+from fairlead_wire.protocol.draining import AWAITING_LEADER, PodLeft, build_drain_spec, describe_remaining_pods
+from fairlead_wire.protocol.task import TaskSpec
 
 NODE, PODS = "/api/v1/nodes/web-2", "/api/v1/pods"
 SPEC = build_drain_spec("web-2", "1")
@@ -35,10 +37,21 @@ def apiserver(tmp_path: Path) -> Iterator[StubHttpServer]:
 
 
 @pytest.fixture
-def drains(apiserver: StubHttpServer) -> Iterator[NodeDrainer]:
+def assigned_tasks() -> list[TaskSpec]:
+    return []
+
+
+@pytest.fixture
+def drains(apiserver: StubHttpServer, assigned_tasks: list[TaskSpec]) -> Iterator[NodeDrainer]:
     assert apiserver.authority
     certificate = str(apiserver.authority.issue_leaf("agent"))
-    drainer = NodeDrainer(certificate, str(apiserver.authority.path), port=apiserver.port, eviction_wait=0.01)
+    drainer = NodeDrainer(
+        certificate,
+        str(apiserver.authority.path),
+        port=apiserver.port,
+        eviction_wait=0.01,
+        get_assignment=lambda: Assignment(tasks=tuple(assigned_tasks)),
+    )
     yield drainer
     drainer.close()
 
@@ -129,6 +142,26 @@ async def test_pods_are_evicted_only_while_a_controller_manager_can_update_servi
     set_pods(apiserver, build_pod("web"))
     [pod] = await drains.drain("web-2")
     assert (bool(list_request_paths(apiserver, "POST")), not pod.held_by) == (is_evicted, is_evicted)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "lease_path"),
+    [
+        ((), LEASE_PATH),
+        (("--leader-elect-resource-name=own",), LEASE_PATH.replace("kube-controller-manager", "own")),
+        (("--leader-elect-resource-namespace=own",), LEASE_PATH.replace("kube-system", "own")),
+    ],
+)
+async def test_drain_never_evicts_while_the_lease_that_the_flags_select_is_abandoned(
+    drains, apiserver, assigned_tasks, arguments, lease_path
+) -> None:
+    assigned_tasks.append(TaskSpec("kube-controller-manager", "image", args=arguments))
+    times = dict.fromkeys(("acquireTime", "renewTime"), "2020-01-01T00:00:00Z")
+    apiserver.answers[lease_path] = (200, json.dumps({"spec": {"holderIdentity": "web-1", **times}}))
+    set_pods(apiserver, build_pod("web"))
+    for _ in range(3):
+        assert [pod.held_by for pod in await drains.drain("web-2")] == [AWAITING_LEADER]
+    assert list_request_paths(apiserver, "POST") == []
 
 
 async def test_pod_recreated_under_same_name_is_protected(drains: NodeDrainer, apiserver: StubHttpServer) -> None:

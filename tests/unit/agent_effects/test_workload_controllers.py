@@ -4,7 +4,7 @@ import json
 from itertools import count
 
 from fairlead_agent.components.objects import KubernetesApplier
-from fairlead_agent.components.workload_controllers import LeaderCheck, WorkloadControllers, is_leader_working
+from fairlead_agent.components.workload_controllers import WorkloadControllers, is_leader_working
 from fairlead_agent.kubernetes.client import KubernetesApi
 
 READY_DEPLOYMENT = {
@@ -41,12 +41,6 @@ async def test_workload_is_not_ready_after_a_restore_until_a_leader_has_started(
             server.lease = lease
             results.append((await applier._check_readiness(READY_DEPLOYMENT)).applied)
         assert results == [False, False, False, True, True]
-
-
-async def test_drain_continues_without_a_leader_only_after_an_uninterrupted_wait():
-    check_times = (0, 50, 100, 150, 160, 900, 950)
-    check = LeaderCheck(KubernetesApi(LeaseServer(build_lease("00:00", "05:00"))), iter(check_times).__next__)
-    assert [await check.passes(0) for _ in check_times] == [False, False, False, True, True, False, False]
 
 
 async def test_abandoned_lease_ends_the_wait():
