@@ -46,9 +46,10 @@ def upgrade_minor_version(soak: Soak) -> None:
 
 
 def restore_previous_version(soak: Soak) -> None:
-    """Restore a snapshot that is older than the upgrade, the site's version, and every step since.
+    """Restore a snapshot from before the minor upgrade and every later step.
 
-    The restore reverts the site's release, so the cluster is not ready until the user decides about the chart's hooks.
+    The restore reverts the site's release, so the cluster is degraded until the next apply. An earlier step may have
+    moved the volume, which `--volumes` finds on its new node.
     """
     if soak.model.version == PREVIOUS_VERSION:
         upgrade_minor_version(soak)
@@ -57,13 +58,14 @@ def restore_previous_version(soak: Soak) -> None:
     revisions = soak.user.json(f"fairlead rollout history {CLUSTER}")
     previous = max(item["number"] for item in revisions if item["kubernetes_version"] == PREVIOUS_VERSION)
     assert re.search(r"snapshot\s+restore", soak.user.run(f"fairlead rollout undo {CLUSTER} --to {previous} -y", 1))
-    soak.user.run(f"fairlead snapshot restore {snapshot} --yes {CLUSTER}")
+    soak.user.run(f"fairlead snapshot restore {snapshot} --volumes --yes {CLUSTER}")
     soak.allow_rollback(Probe.API, created)
     soak.model.version = PREVIOUS_VERSION
     soak.edit_spec(kubernetes=PREVIOUS_VERSION)
-    soak.wait_for("status asks about the hooks", lambda: "--chart-hooks" in soak.user.read_output("fairlead status"))
-    soak.wait_for_current_routes()
-    soak.user.run(f"{APPLY} --chart-hooks skip")
+    with soak.inbox.expect_fault(is_harmful=False):
+        soak.wait_for("the release is held", lambda: "--chart-hooks" in soak.user.read_output("fairlead status"))
+        soak.wait_for_current_routes()
+        soak.user.run(f"{APPLY} --chart-hooks skip")
     soak.wait_until_ready()
     assert_cluster_is_settled(soak)
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
