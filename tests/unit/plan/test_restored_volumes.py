@@ -72,6 +72,15 @@ def test_findings_name_each_difference():
     assert list_subjects({"lab-1": []}, [], [job, {**job, "spec": {}}, {**job, "metadata": metadata}]) == ["shop/init."]
 
 
+def test_findings_name_a_volume_whose_node_has_left_the_cluster():
+    state, directory = build_converged_world().snapshot(), build_directory("pvc-a_shop_data")
+    volume = json.loads(build_found_volume(VolumeDirectory(0.0, "removed", directory.path)))
+    volume["spec"]["claimRef"]["uid"] = "bound"
+    [(text, next_step)] = list_findings(state, {"lab-1": [directory]}, [volume], ())
+    assert "shop/data" in text
+    assert "--missing" in next_step
+
+
 def test_directory_of_a_moved_volume_is_not_offered_for_deletion():
     state = Mock(**{"cluster.spec.spec.addons.local_storage": None, "fleet.list_claims.return_value": ()})
     path = "/opt/local-path-provisioner/pvc-1_shop_data"

@@ -7,7 +7,7 @@ soon as that claim returns, instead of provisioning an empty volume.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -89,7 +89,7 @@ def list_findings(
         ),
         (
             "The volume directories of these PersistentVolumeClaims no longer exist, so their pods cannot start",
-            _list_claims_without_directory(root, directories, volumes),
+            _list_claims_without_directory(root, members, directories, volumes),
             "Run `fairlead volume restore --missing`, or delete each claim and its pod to continue with a reserved or "
             "empty volume.",
         ),
@@ -115,14 +115,14 @@ def list_findings(
 
 
 def _list_claims_without_directory(
-    root: str, directories: Mapping[str, Sequence[VolumeDirectory]], volumes: Iterable[Object]
+    root: str, members: Set[str], directories: Mapping[str, Sequence[VolumeDirectory]], volumes: Iterable[Object]
 ) -> list[str]:
     existing = _list_places(directories)
     by_place = {(get_volume_node(volume), _get_local_path(volume)): volume for volume in volumes}
     claims = []
     for (node, path), volume in by_place.items():
-        was_searched = node in directories and path.startswith(f"{root}/pvc-")
-        if was_searched and (node, path) not in existing:
+        has_left = bool(node) and node not in members
+        if (has_left or node in directories) and path.startswith(f"{root}/pvc-") and (node, path) not in existing:
             claims.append(_format_name(get_map(volume, "spec", "claimRef")))
     return claims
 
