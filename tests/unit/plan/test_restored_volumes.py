@@ -81,6 +81,14 @@ def test_findings_name_a_volume_whose_node_has_left_the_cluster():
     assert "--missing" in next_step
 
 
+@pytest.mark.parametrize("node", ["lab-1", "removed"])
+def test_findings_omit_a_released_volume_because_its_claim_may_have_a_new_one(node):
+    state, directory = build_converged_world().snapshot(), build_directory("pvc-a_shop_data")
+    volume = json.loads(build_found_volume(VolumeDirectory(0.0, node, directory.path)))
+    volume["spec"]["claimRef"]["uid"], volume["status"] = "deleted", {"phase": "Released"}
+    assert list(list_findings(state, {"lab-1": []}, [volume], ())) == []
+
+
 def test_directory_of_a_moved_volume_is_not_offered_for_deletion():
     state = Mock(**{"cluster.spec.spec.addons.local_storage": None, "fleet.list_claims.return_value": ()})
     path = "/opt/local-path-provisioner/pvc-1_shop_data"

@@ -88,10 +88,9 @@ def list_findings(
             f"Compare {root} on each node with `kubectl get pv`.",
         ),
         (
-            "The volume directories of these PersistentVolumeClaims no longer exist, so their pods cannot start",
+            "The restored data names a missing directory or a removed node for these PersistentVolumeClaims",
             _list_claims_without_directory(root, members, directories, volumes),
-            "Run `fairlead volume restore --missing`, or delete each claim and its pod to continue with a reserved or "
-            "empty volume.",
+            "If their pods cannot start, run `fairlead volume restore --missing`.",
         ),
         (
             "The restore has reserved volumes for these PersistentVolumeClaims",
@@ -118,13 +117,19 @@ def _list_claims_without_directory(
     root: str, members: Set[str], directories: Mapping[str, Sequence[VolumeDirectory]], volumes: Iterable[Object]
 ) -> list[str]:
     existing = _list_places(directories)
-    by_place = {(get_volume_node(volume), _get_local_path(volume)): volume for volume in volumes}
+    by_place = {(get_volume_node(volume), _get_local_path(volume)): volume for volume in volumes if _has_claim(volume)}
     claims = []
     for (node, path), volume in by_place.items():
         has_left = bool(node) and node not in members
         if (has_left or node in directories) and path.startswith(f"{root}/pvc-") and (node, path) not in existing:
             claims.append(_format_name(get_map(volume, "spec", "claimRef")))
     return claims
+
+
+def _has_claim(volume: Object) -> bool:
+    """Return whether a volume is bound. A released one still names its claim, which may have a new volume."""
+    is_released = get_field(volume, "status", "phase") in ("Released", "Failed")
+    return bool(get_field(volume, "spec", "claimRef", "uid")) and not is_released
 
 
 def _list_reserved_claims(volumes: Iterable[Object]) -> list[str]:
