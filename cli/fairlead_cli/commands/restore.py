@@ -231,7 +231,7 @@ def run_restore(run: OperationRun, request: Request, yes: str, dry_run: bool, vo
     text, cluster = _describe_preview(response), get_short_name((preview or response.operation).cluster)
     if volumes:
         require_volume_storage(run, cluster)
-        text += "\n\nAfterward, --volumes restores each volume whose directory is missing from its newest backup."
+        text += "\n\nAfterward, --volumes finds the newest contents of each missing volume, on a node or in a backup."
     if dry_run:
         run.print_result(
             f"{text}\n\nThis was a dry run. The cluster was not changed.", preview=preview, operation=operation
