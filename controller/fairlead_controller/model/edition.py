@@ -50,6 +50,8 @@ class Edition(IntEnum):
     """A revision records the versions of its programs, also without the fleet's images. No container changes."""
     TENANT_MEMBERS = 17
     """Tenants have roles for members, private images, and the permissions that ordinary charts need."""
+    ETCD_MEMBERSHIP = 18
+    """etcd 3.6 saves its Raft state more often, so that restarts do not revert a change of members."""
 
 
 LATEST_EDITION = max(Edition)
@@ -104,6 +106,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
         "add-on reserves up to 512 MiB more memory (320 MiB on workers), so that a leaking pod cannot stall the node",
         "kube-apiserver": "lets new pods stay on a failed node for 30 seconds instead of 300, and collects garbage "
         "more often on servers with up to 8 GiB",
+    },
+    Edition.ETCD_MEMBERSHIP: {
+        "etcd": "saves its Raft state more often on Kubernetes 1.36, where two restarts could otherwise revert a "
+        "recent change of members",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""

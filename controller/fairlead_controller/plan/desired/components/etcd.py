@@ -126,11 +126,22 @@ def _build_default_flags(node: NodeContext, server: str, peer: str) -> dict[str,
         "peer-trusted-ca-file": paths.ETCD_CA,
         "peer-client-cert-auth": "true",
         **ETCD_METRICS_URLS.build_default(node),
-        "snapshot-count": "10000",
+        "snapshot-count": _choose_snapshot_count(node),
         "feature-gates": CORRUPTION_CHECK_GATE,
         "watch-progress-notify-interval": "5s",
         **({"quota-backend-bytes": str(QUOTA_BYTES)} if node.edition >= Edition.ORDINARY_SERVERS else {}),
     }
+
+
+def _choose_snapshot_count(node: NodeContext) -> str:
+    """Return the number of log entries after which etcd saves a Raft snapshot.
+
+    Until its first Raft snapshot, a restart of etcd 3.6 can save one that mixes old and new members. The next restart
+    then discards every later change of members, and the cluster can lose quorum. An early snapshot prevents that, and
+    frequent ones replace a faulty one. etcd 3.7 reads the members from its database.
+    """
+    is_affected = ":3.6." in node.get_image(ETCD)
+    return "500" if is_affected and node.edition >= Edition.ETCD_MEMBERSHIP else "10000"
 
 
 def _compute_cluster_token(node: NodeContext) -> str:
