@@ -152,3 +152,15 @@ def test_recovery_keeps_the_old_etcd_and_the_upgrade_can_end_either_way(version:
         assert {instance.binary for instance in scenario.fleet.list_instances()} == {get_minor_number(version)}
 
     run_test(test, tmp_path)
+
+
+def test_recovery_keeps_the_flag_that_protects_the_members_of_the_old_etcd(tmp_path: Path) -> None:
+    async def test(scenario: DowngradeScenario) -> None:
+        await scenario.start_upgrade("controllers")
+        scenario.power_off("lab-2", "lab-3")
+        await scenario.fleet.advance_time(30.0)
+        assert (await scenario.wait_for_end(await scenario.recover())).state is OperationState.SUCCEEDED
+        specs = (container.spec for container in scenario.fleet.nodes[0].server.engine.all() if container.spec)
+        assert {"--snapshot-count=500" in spec.args for spec in specs if spec.component == ETCD} == {True}
+
+    run_test(test, tmp_path)

@@ -46,6 +46,9 @@ _BLOCKING_PLUGINS = (
 )
 """These admission plugins need pods or controllers that may not run yet, or enforce outdated rules."""
 
+_SNAPSHOT_COUNT = "--snapshot-count="
+"""The only flag of etcd whose default depends on its version."""
+
 
 def keep_assignment(state: ClusterState, phased: PhasedOperation, node: NodeState) -> Assignment:
     """Return the node's assignment unchanged."""
@@ -241,7 +244,13 @@ def _keep_etcd_image(state: ClusterState, node: NodeDiff) -> NodeDiff:
     current = node.current.find_task(ETCD)
     if find_upgrade(state.cluster) is None or current is None:
         return node
-    tasks = (replace(task, image=current.image) if task.component == ETCD else task for task in node.desired.tasks)
+    kept = [argument for argument in current.args if argument.startswith(_SNAPSHOT_COUNT)]
+
+    def keep_version(task: TaskSpec) -> TaskSpec:
+        args = (kept[0] if kept and argument.startswith(_SNAPSHOT_COUNT) else argument for argument in task.args)
+        return replace(task, image=current.image, args=tuple(args))
+
+    tasks = (keep_version(task) if task.component == ETCD else task for task in node.desired.tasks)
     return replace(node, desired=replace(node.desired, tasks=tuple(tasks)))
 
 
