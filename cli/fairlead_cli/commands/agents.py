@@ -34,7 +34,7 @@ app = create_group_app("agents", "Upgrade the agents on the fleet's nodes.")
     epilog=format_examples(
         "fairlead agents upgrade --dry-run",
         "fairlead agents upgrade --cluster main",
-        "fairlead agents upgrade --image fairlead/agent:0.5.0 --node web-1 --yes",
+        "fairlead agents upgrade --image fairlead/agent:0.6.0 --node web-1 --yes",
     ),
 )
 def upgrade_agents(
