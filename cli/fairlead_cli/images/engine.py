@@ -125,10 +125,14 @@ class EngineImages:
         `id_file`.
         """
         command = ["build", "--no-cache", "--force-rm", "--iidfile", str(id_file)]
+        # Docker's bridge may be disabled, have no NAT, or have a larger MTU than the uplink.
+        if "name=userns" not in (self.info.get("SecurityOptions") or ()):  # `userns-remap` forbids the host's network
+            command.append("--network=host")
         command += [argument for pair in labels.items() for argument in ("--label", "=".join(pair))]
         command += [argument for pair in build_args.items() for argument in ("--build-arg", "=".join(pair))]
         advice = (
-            "If containers cannot reach the Debian package repositories, configure a DNS server or a proxy in Docker."
+            "If the build cannot reach the Debian package repositories, check this machine's DNS servers, or set "
+            "`proxies` in ~/.docker/config.json."
         )
         self._run_docker(
             *command,

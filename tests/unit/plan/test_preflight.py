@@ -326,6 +326,7 @@ FAULTS: list[FaultCase] = [
         "unless",
     ),
     ("forwarding", ERROR, {"ip_forward": False}, "net.ipv4.ip_forward is 0", "/etc/sysctl.d"),
+    ("forwarding", WARNING, {"ip_forward": False, "capabilities": ("leak-guard",)}, "agent enables", "/etc/sysctl.d"),
     (
         "forwarding",
         ERROR,

@@ -18,6 +18,7 @@ from fairlead_controller.plan.validation.preflight.context import (
     build_error,
     build_warning,
 )
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.inspection import Listener, Route
 from fairlead_wire.protocol.overlays import WIREGUARD
 
@@ -179,10 +180,13 @@ def check_ipv6(context: PreflightContext) -> Iterator[PreflightIssue]:
 def check_forwarding(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Check that the kernel and the firewall forward packets from pods."""
     if not context.inspection.ip_forward:
-        yield build_error(
-            "IP forwarding is disabled (net.ipv4.ip_forward is 0), so pods cannot reach anything outside their node.",
-            "Add `net.ipv4.ip_forward = 1` to /etc/sysctl.d/99-kubernetes.conf, then run `sysctl --system`.",
-        )
+        problem = "IP forwarding is disabled (net.ipv4.ip_forward is 0)"  # Docker enables it only for a bridge
+        remedy = "Add `net.ipv4.ip_forward = 1` to /etc/sysctl.d/99-kubernetes.conf, then run `sysctl --system`."
+        repairs_forwarding = Capability.LEAK_GUARD in context.facts.capabilities  # the repair is the older feature
+        if repairs_forwarding:
+            yield build_warning(f"{problem}. The agent enables it when the node joins, and after each boot.", remedy)
+        else:
+            yield build_error(f"{problem}, so pods cannot reach anything outside their node.", remedy)
     if context.inspection.dropping_chains:
         yield build_error(
             f"The firewall drops traffic from pods (chain {', '.join(context.inspection.dropping_chains)}), and this "
