@@ -105,8 +105,9 @@ install_python() {
     return 1
 }
 
+# This launcher keeps pip from waiting for IPv6 addresses that do not respond.
 pip_install() {
-    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps "$@"
+    PYTHONPATH=proto "$venv/bin/python" -m fairlead_wire.util.run_pip install --quiet --disable-pip-version-check --no-deps "$@"
 }
 
 get_pip_setting() {

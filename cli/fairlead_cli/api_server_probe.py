@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from http.client import HTTPException, HTTPResponse
-from socket import create_connection
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
+
+from fairlead_wire.util.happy_eyeballs import create_connection
 
 PROBE_SECONDS = 1.5
 MAX_PARALLEL_PROBES = 64

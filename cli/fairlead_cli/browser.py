@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import html
 import os
-import socket
 import ssl
 import sys
 import threading
@@ -15,6 +14,8 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 from urllib.parse import urlsplit
 
+from fairlead_wire.util.happy_eyeballs import create_connection
+
 HANDSHAKE_TIMEOUT_SECONDS = 2.0
 
 
@@ -23,8 +24,8 @@ def is_trusted(url: str) -> bool:
     url_parts = urlsplit(url)
     try:
         with (
-            socket.create_connection(
-                (url_parts.hostname, url_parts.port or 443), HANDSHAKE_TIMEOUT_SECONDS
+            create_connection(
+                (url_parts.hostname or "", url_parts.port or 443), HANDSHAKE_TIMEOUT_SECONDS
             ) as tcp_socket,
             ssl.create_default_context().wrap_socket(tcp_socket, server_hostname=url_parts.hostname),
         ):

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from contextlib import closing
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
-from socket import create_connection
 from tempfile import NamedTemporaryFile
 from typing import Any
 from urllib.parse import urlsplit
@@ -32,6 +31,7 @@ from fairlead_wire.applications.wording import describe_cause, describe_headline
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.applications import SummaryRequest
+from fairlead_wire.util.happy_eyeballs import create_connection
 
 TIMEOUT_SECONDS = 10.0
 MAX_PROBLEMS = 5

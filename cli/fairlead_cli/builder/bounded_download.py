@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from fairlead_cli.images.archive import CHUNK_BYTES
+from fairlead_wire.util.http_client import open_url
 
 STALL_TIMEOUT_SECONDS = 60.0
 DOWNLOAD_TIMEOUT_SECONDS = 1800.0
@@ -21,7 +22,7 @@ class DownloadFailed(Exception):
 
 def read_url(request: str | urllib.request.Request, max_bytes: int) -> Iterator[tuple[bytes, int]]:
     """Yield each chunk of a URL's content, with the total size that the server announced or 0."""
-    with convert_errors(), urllib.request.urlopen(request, timeout=STALL_TIMEOUT_SECONDS) as reply:  # noqa: S310
+    with convert_errors(), open_url(request, STALL_TIMEOUT_SECONDS) as reply:
         yield from read_reply(reply, max_bytes)
 
 

@@ -179,8 +179,9 @@ def fetch_dependencies(
         command = [
             sys.executable,
             "-m",
-            "pip",
+            "fairlead_wire.util.run_pip",
             "install",
+            "--disable-pip-version-check",
             "--target",
             str(temporary),
             "--python-version",

@@ -26,6 +26,7 @@ from fairlead_cli.images.block_gzip import MAX_CONTENT_BYTES
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter
 from fairlead_wire.errors import Invalid, Refused
+from fairlead_wire.util.http_client import open_url
 
 STALL_TIMEOUT_SECONDS = 60.0
 DOWNLOAD_TIMEOUT_SECONDS = 4 * 3600.0
@@ -104,10 +105,10 @@ def download_bundle(remote: RemoteBundle, step: StepReporter) -> Path:
 def _request_rest(remote: RemoteBundle, file: BinaryIO, step: StepReporter, deadline: float) -> bool:
     """Append to the file, and return whether it is complete. A request that made progress does not use up a retry."""
     start = file.tell()
-    headers = {"User-Agent": "fairlead", "Range": f"bytes={start}-"}
+    headers = {"Range": f"bytes={start}-"}
     try:
         request = urllib.request.Request(remote.url, headers=headers)  # noqa: S310
-        with urllib.request.urlopen(request, timeout=STALL_TIMEOUT_SECONDS) as reply:  # noqa: S310
+        with open_url(request, STALL_TIMEOUT_SECONDS) as reply:
             if reply.status != HTTPStatus.PARTIAL_CONTENT:
                 file.seek(0)
                 file.truncate()

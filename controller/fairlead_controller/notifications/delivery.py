@@ -63,11 +63,11 @@ async def request_heartbeat(url: str) -> Outcome:
 def _get(url: str) -> Outcome:
     from http.client import HTTPException
     from urllib.error import HTTPError
-    from urllib.request import Request, urlopen
+
+    from fairlead_wire.util.http_client import open_url
 
     try:
-        request = Request(url, headers={"User-Agent": "Fairlead"})  # noqa: S310 - the API accepts only HTTP and HTTPS
-        urlopen(request, timeout=HEARTBEAT_TIMEOUT_SECONDS).close()  # noqa: S310
+        open_url(url, HEARTBEAT_TIMEOUT_SECONDS).close()  # the API accepts only HTTP and HTTPS
     except HTTPError as error:
         error.close()
         return Outcome(f"The service refused the heartbeat with status {error.code}.")

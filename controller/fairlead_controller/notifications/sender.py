@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 import os
 import re
+import socket
 import sys
 import threading
 import time
@@ -27,6 +28,7 @@ from fairlead_wire.protocol.notifications import (
     decode_deliveries,
     encode_outcome,
 )
+from fairlead_wire.util import happy_eyeballs
 from fairlead_wire.util.terminal_text import escape_controls
 
 PLAIN_SCHEMES = frozenset(
@@ -52,6 +54,8 @@ def send_file(path: str) -> None:
     deliveries = decode_deliveries(sys.stdin.buffer.read() if path == "-" else Path(path).read_bytes())
     for delivery in deliveries:
         os.environ.update({f"{scheme}_proxy": value for scheme, value in delivery.proxies})
+    happy_eyeballs.enable_in_urllib3()
+    vars(socket)["create_connection"] = happy_eyeballs.create_connection  # for SMTP
     url_to_dict("json://localhost")  # loads the plugins before the deadline starts
     threads = [
         threading.Thread(target=_send_in_order, args=(deliveries, url), daemon=True)

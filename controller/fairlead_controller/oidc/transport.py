@@ -19,6 +19,8 @@ import urllib3
 
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util import happy_eyeballs
+from fairlead_wire.util.http_client import USER_AGENT
 
 TIMEOUT_SECONDS = 8.0
 MAX_RESPONSE_BYTES = 512 * 1024
@@ -40,6 +42,7 @@ class Transport:
 
     def __init__(self, ca_bundle: str) -> None:
         self._ca_bundle = ca_bundle
+        happy_eyeballs.enable_in_urllib3()
 
     async def request(
         self, url: str, form: Mapping[str, str] | None = None, headers: Mapping[str, str] | None = None
@@ -81,7 +84,7 @@ class Transport:
                 "GET" if form is None else "POST",
                 url,
                 body=None if form is None else urlencode(form),
-                headers={"Accept": "application/json", "User-Agent": "fairlead", **content_type, **headers},
+                headers={"Accept": "application/json", "User-Agent": USER_AGENT, **content_type, **headers},
                 timeout=TIMEOUT_SECONDS,
                 retries=False,
                 redirect=False,

@@ -36,7 +36,7 @@ async def needs_proxy(host: str, port: int) -> bool:
         return False
     try:
         async with asyncio.timeout(KNOCK_SECONDS):
-            _, writer = await asyncio.open_connection(host, port)
+            _, writer = await asyncio.open_connection(host, port, happy_eyeballs_delay=0.25)  # as gRPC does
     except (OSError, ValueError):
         return True
     writer.close()

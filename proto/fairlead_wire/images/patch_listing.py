@@ -23,6 +23,7 @@ from fairlead_wire.images.go_proxy import build_request, escape_path, list_proxi
 from fairlead_wire.images.proxy import ProxySettings, build_proxy_environment, is_bypassed, remove_credentials
 from fairlead_wire.images.versions import KUBERNETES, PROGRAMS, Versions, get_series, is_final_version
 from fairlead_wire.protocol.facts import parse_version
+from fairlead_wire.util.http_client import open_url
 from fairlead_wire.util.parallel_lookups import run_lookups, wait_for_retry
 
 LISTING_SECONDS = 8.0
@@ -111,9 +112,8 @@ def _fetch_versions(module: str, deadline: float, http_proxy: ProxySettings | No
 def _fetch_list(url: str, deadline: float, http_proxy: ProxySettings | None, may_retry: bool = True) -> bytes:
     try:
         request = build_request(url)
-        request.add_header("User-Agent", "fairlead")  # some CDNs block Python's default user agent
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler(_choose_proxies(request.full_url, http_proxy)))
-        with opener.open(request, timeout=max(deadline - time.monotonic(), 0.001)) as reply:
+        proxies = _choose_proxies(request.full_url, http_proxy)
+        with open_url(request, max(deadline - time.monotonic(), 0.001), proxies) as reply:
             return _read_list(reply, deadline)
     except urllib.error.HTTPError as error:
         error.close()

@@ -16,6 +16,7 @@ from cryptography.x509.oid import NameOID
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.security.failover import try_addresses
 from fairlead_wire.security.identity import hash_public_key
+from fairlead_wire.util.happy_eyeballs import ATTEMPT_DELAY_SECONDS
 
 TIMEOUT_SECONDS = 10.0
 _CA_NAME_PREFIX = "Fairlead fleet "
@@ -73,7 +74,9 @@ async def _fetch_unverified_chain(host: str, port: int) -> list[bytes]:
     context.verify_mode = ssl.CERT_NONE  # the digest is checked instead, before anything is sent
     context.set_alpn_protocols(["h2"])
     try:
-        _, writer = await asyncio.open_connection(host, port, ssl=context, server_hostname="")
+        _, writer = await asyncio.open_connection(
+            host, port, ssl=context, server_hostname="", happy_eyeballs_delay=ATTEMPT_DELAY_SECONDS
+        )
     except OSError as error:
         is_system_error = error.errno and not isinstance(error, ssl.SSLError)
         raise Unreachable(

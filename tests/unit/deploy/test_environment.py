@@ -38,6 +38,7 @@ class Checkout:
         for name in ("cp", "grep", "head", "mkdir", "rm", "sed"):
             (root / "bin" / name).symlink_to(str(shutil.which(name)))
         (root / "constraints.txt").symlink_to(ROOT / "constraints.txt")
+        (root / "proto").symlink_to(ROOT / "proto")
 
     def add_program(self, name: str, body: str) -> Path:
         path = self.root / name

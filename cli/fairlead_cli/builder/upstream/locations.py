@@ -6,12 +6,12 @@ import http.client
 import re
 import time
 import urllib.error
-import urllib.request
 from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from fairlead_wire.errors import Invalid
+from fairlead_wire.util.http_client import open_url
 
 REGISTRY_MIRROR_VARIABLE = "FAIRLEAD_REGISTRY_MIRROR"
 DOWNLOAD_MIRROR_VARIABLE = "FAIRLEAD_DOWNLOAD_MIRROR"
@@ -94,7 +94,7 @@ def is_registry_reachable(registry_url: str) -> bool:
 def _probe_registry(registry_url: str) -> bool:
     """Request a registry's API root and return whether a registry responds."""
     try:
-        with urllib.request.urlopen(f"{registry_url}/v2/", timeout=PROBE_TIMEOUT_SECONDS) as reply:  # noqa: S310
+        with open_url(f"{registry_url}/v2/", PROBE_TIMEOUT_SECONDS) as reply:
             return int(reply.status) == http.HTTPStatus.OK
     except urllib.error.HTTPError as error:
         error.close()

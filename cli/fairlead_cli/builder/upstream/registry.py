@@ -28,8 +28,8 @@ from fairlead_cli.builder.upstream.docker_settings import (
     find_login,
 )
 from fairlead_cli.builder.upstream.routes import Repository, Route, list_routes
+from fairlead_wire.util.http_client import USER_AGENT, send_request
 
-CLIENT_NAME = "fairlead"  # some CDNs block Python's default user agent
 MAX_REDIRECTS = 10
 MAX_TOKEN_BYTES = 1 << 20
 REDIRECT_STATUSES = (301, 302, 303, 307, 308)
@@ -81,25 +81,24 @@ class RegistryClient:
         """Send a request and follow its redirects. Errors name only the origin, because a CDN's URL is a credential."""
         for _ in range(MAX_REDIRECTS + 1):
             origin = _get_origin(url)
-            headers = {"Accept": accept, "User-Agent": CLIENT_NAME}
+            headers = {"Accept": accept}
             if origin in authorizations:
                 headers["Authorization"] = authorizations[origin]
             proxies = route.choose_proxies(url)
-            opener = urllib.request.OpenerDirector()  # the default one also opens files and follows redirects
-            opener.add_handler(urllib.request.ProxyHandler(proxies))
-            opener.add_handler(urllib.request.HTTPHandler())
-            if any(address.lower().startswith("https:") for address in (url, *proxies.values())):
-                opener.add_handler(urllib.request.HTTPSHandler(context=self._tls_context))
-            opener.add_handler(urllib.request.UnknownHandler())
             with convert_errors(f"cannot connect to {origin}{' through the proxy' if proxies else ''}: "):
-                request = urllib.request.Request(url, form, headers)  # noqa: S310
-                reply: http.client.HTTPResponse = opener.open(request, timeout=bounded_download.STALL_TIMEOUT_SECONDS)
+                reply = self._open(urllib.request.Request(url, form, headers), proxies)  # noqa: S310
             if reply.status not in REDIRECT_STATUSES or "Location" not in reply.headers:
                 return reply
             reply.close()
             url = urljoin(url, quote(reply.headers["Location"], safe=string.punctuation, encoding="iso-8859-1"))
             form = None
         raise DownloadFailed(f"more than {MAX_REDIRECTS} redirects")
+
+    def _open(self, request: urllib.request.Request, proxies: Mapping[str, str]) -> http.client.HTTPResponse:
+        """Send one request."""
+        needs_tls = any(address.lower().startswith("https:") for address in (request.full_url, *proxies.values()))
+        tls = self._tls_context if needs_tls else None
+        return send_request(request, bounded_download.STALL_TIMEOUT_SECONDS, proxies, tls)
 
     def _authenticate(self, route: Route, reply: http.client.HTTPResponse) -> str:
         """Return the Authorization header that a response's challenge requires."""
@@ -121,7 +120,7 @@ class RegistryClient:
         if "service" in challenge:
             fields["service"] = challenge["service"]
         if login and login.username == IDENTITY_TOKEN_USER:
-            fields |= {"grant_type": "refresh_token", "refresh_token": login.secret, "client_id": CLIENT_NAME}
+            fields |= {"grant_type": "refresh_token", "refresh_token": login.secret, "client_id": USER_AGENT}
             reply = self._send(route, realm, {}, "*/*", urlencode(fields).encode())
         else:
             authorizations = {_get_origin(realm): _format_basic(login)} if login else {}

@@ -24,6 +24,7 @@ from fairlead_controller.backups.objects.outages import TemporaryFailure
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util import happy_eyeballs
 from fairlead_wire.util.memory_file import create_memory_file, get_descriptor_path
 
 if TYPE_CHECKING:
@@ -81,6 +82,7 @@ def create_client(settings: S3Settings, attempts: int, stall_seconds: float = 0)
 
     `stall_seconds` replaces both socket timeouts, because the connect timeout also limits each write of an upload.
     """
+    happy_eyeballs.enable_in_urllib3()
     style: Any = settings.addressing_style or ("path" if settings.endpoint else "auto")
     config = Config(
         signature_version="s3v4",
