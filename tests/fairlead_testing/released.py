@@ -21,6 +21,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import Message
 from grpc_tools import protoc
 
+from fairlead_controller.model.tenant_usage import DailyUsage
 from fairlead_controller.store import migrate
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.key_sources import KeyKind, KeySource
@@ -130,7 +131,26 @@ def read_records(repositories: Repositories) -> dict[str, Any]:
         "forgotten_nodes": repositories.nodes.list_forgotten(),
         "proxy": repositories.registries.get_proxy(),
         "kubeconfigs": repositories.kubeconfigs.list_unexpired(0.0),
+        "notifications": (repositories.notifications.get_settings(), repositories.notifications.get_state()),
+        "tenants": repositories.tenant_usage.list_records(),
+        "tenant_usage": read_tenant_usage(repositories),
     }
+
+
+def read_tenant_usage(repositories: Repositories) -> list[DailyUsage]:
+    """Return the daily totals of all tenants, ordered by day and tenant."""
+    tenant_ids = [record.id for record in repositories.tenant_usage.list_records()]
+    days = repositories.tenant_usage.list_days(range(100_000), tenant_ids)
+    return sorted(days, key=lambda usage: (usage.day, usage.tenant_id))
+
+
+def select_recorded(current: Any, recorded: Any) -> Any:
+    """Return a JSON value without the keys that were added since `recorded`, so that the two can be compared."""
+    if isinstance(current, dict) and isinstance(recorded, dict):
+        return {key: select_recorded(value, recorded[key]) for key, value in current.items() if key in recorded}
+    if isinstance(current, list) and isinstance(recorded, list) and len(current) == len(recorded):
+        return list(map(select_recorded, current, recorded))
+    return current
 
 
 @cache

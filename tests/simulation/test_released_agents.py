@@ -3,16 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from random import Random
-from typing import Any
-
-import grpc
 
 from fairlead.agent.v1 import session_pb2
-from fairlead.agent.v1.session_pb2_grpc import SessionServiceStub
 from fairlead_controller.model.edition import LATEST_EDITION
 from fairlead_controller.model.operation import OperationState
 from fairlead_controller.store.port import Repositories
@@ -20,11 +13,7 @@ from fairlead_testing.agent.harness import EPOCH
 from fairlead_testing.controller.fake_agent import AgentSession
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.released import NODES, FairleadRelease, each_release
-from fairlead_testing.simulation.controller import SimulatedController
-from fairlead_testing.simulation.database import SimulatedDatabase
-from fairlead_testing.simulation.network import Link, Peer, SimulatedChannel
-from fairlead_testing.simulation.process import create_process_task
-from fairlead_testing.simulation.trace import SimulationTrace
+from fairlead_testing.simulation.released_fleet import ReleasedAgent, run_upgraded_controller
 from fairlead_testing.virtual_time import run_virtual
 
 pytestmark = each_release
@@ -38,43 +27,6 @@ DELETE FROM revision WHERE number > 1; DELETE FROM operation WHERE revision > 1;
 UPDATE cluster SET revision = 1; UPDATE operation SET state = 'running', ended_at = 0;
 """
 Hashes = Mapping[str, str]
-
-
-@dataclass
-class ReleasedAgent:
-    """Replays one recorded session of a released agent, and collects the assignments that it receives."""
-
-    release: FairleadRelease
-    node: str
-    session_number: int
-    received: list[session_pb2.Assignment] = field(default_factory=list)
-
-    @property
-    def recorded_messages(self) -> Sequence[session_pb2.SessionRequest]:
-        """The messages from this session's hello up to the next hello."""
-        messages = self.release.read_session(self.node, "agent", session_pb2.SessionRequest)
-        hello_indexes = [index for index, message in enumerate(messages) if message.HasField("hello")]
-        return messages[hello_indexes[self.session_number] : [*hello_indexes, len(messages)][self.session_number + 1]]
-
-    async def run(self, controller: SimulatedController) -> None:
-        identity = json.loads(self.release.read_text(f"{self.node}/state/identity.json"))
-        link = Link(lambda: 0.001)
-        channel: Any = SimulatedChannel(link, Peer(identity["chain"].encode(), "192.0.2.1"), controller.server)
-        call = SessionServiceStub(channel).Session()
-        listener = asyncio.create_task(self._listen(call))
-        for message in self.recorded_messages:
-            await call.write(message)
-            await asyncio.sleep(0.5)
-        while not listener.done():
-            await call.write(session_pb2.SessionRequest(heartbeat=session_pb2.Heartbeat()))
-            await asyncio.sleep(2.0)
-        listener.result()
-
-    async def _listen(self, call: Any) -> None:
-        while (message := await call.read()) is not grpc.aio.EOF:
-            if message.HasField("assignment"):
-                assert self.release.understands(message.assignment)
-                self.received.append(message.assignment)
 
 
 def collect_task_hashes(assignments: Sequence[session_pb2.Assignment]) -> Hashes:
@@ -96,16 +48,11 @@ async def replay_agents(
     release: FairleadRelease, store: MemoryStore, session_number: int
 ) -> dict[str, list[session_pb2.Assignment]]:
     """Run the current controller on `store`, and return the assignments that each replayed agent receives."""
-    asyncio.get_running_loop().set_task_factory(create_process_task)
-    controller = SimulatedController(SimulatedDatabase(store), Random(0), SimulationTrace())
-    controller.start()
     agents = [ReleasedAgent(release, node, session_number) for node in NODES]
-    while controller.server() is None:  # noqa: ASYNC110  # polls on virtual time
-        await asyncio.sleep(0.1)
-    running = [asyncio.create_task(agent.run(controller)) for agent in agents]
-    done, _ = await asyncio.wait(running, timeout=REPLAY_SECONDS, return_when=asyncio.FIRST_COMPLETED)
-    assert not done, [task.result() for task in done]
-    controller.process.kill()
+    async with run_upgraded_controller(store) as controller:
+        running = [asyncio.create_task(agent.run(controller)) for agent in agents]
+        done, _ = await asyncio.wait(running, timeout=REPLAY_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        assert not done, [task.result() for task in done]
     for task in running:
         task.cancel()
     return {agent.node: agent.received for agent in agents}

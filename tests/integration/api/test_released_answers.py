@@ -32,7 +32,7 @@ from fairlead_wire.errors import Invalid
 
 pytestmark = pytest.mark.slow
 
-FIRST_VERSIONS = {"fleet": (0, 1, 0), "control_plane": (0, 1, 0), "volumes": (0, 3, 0)}
+FIRST_VERSIONS = {"fleet": (0, 1, 0), "control_plane": (0, 1, 0), "volumes": (0, 3, 0), "tenants": (0, 5, 0)}
 """The first release that recorded each scenario. A scenario is named after its fixture."""
 FORMER_USAGE_ERRORS = {"plan"}
 """Commands that the releases rejected as incomplete, and that now have a default: ./cluster.yaml."""
@@ -110,6 +110,15 @@ def control_plane(beside: ThreadedServer, call: Run, spec: Path) -> None:
 def volumes(beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Create a cluster with the volume shop/data and its backup."""
     World(beside, monkeypatch, tmp_path)
+
+
+@pytest.fixture
+def tenants(beside: ThreadedServer, call: Run, spec: Path) -> None:
+    """Create a cluster with the tenant shop, whose usage history has started."""
+    beside.agent("lab-1")
+    spec.write_text(spec.read_text() + "  tenants: {shop: {domains: [example.com]}}\n")
+    assert call("apply", "-f", spec.name).code == 0
+    beside.store(lambda repositories: repositories.tenant_usage.mark_seen("lab", ["shop"], beside.server.clock.now()))
 
 
 def list_keys(value: Any, path: str = "") -> Iterator[str]:

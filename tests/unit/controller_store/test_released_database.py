@@ -19,7 +19,7 @@ from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.store.sqlite.engine import DATABASE_FILE
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.store.transfer.importing import import_database
-from fairlead_testing.released import FairleadRelease, each_release, read_records
+from fairlead_testing.released import FairleadRelease, each_release, read_records, read_tenant_usage
 from fairlead_wire.protocol.assignment import Subject
 from fairlead_wire.security.audit_chain import hash_line
 
@@ -55,6 +55,7 @@ def count_records(repositories: Repositories) -> Mapping[str, int]:
     nodes, clusters = repositories.nodes.all(), repositories.clusters.all()
     revisions = [repositories.clusters.get_revision(record.name, number) for record in clusters for number in (1, 2)]
     operations = repositories.operations.all()
+    settings = repositories.notifications.get_settings()
     return {
         "node": len(nodes),
         "cluster": len(clusters),
@@ -80,6 +81,9 @@ def count_records(repositories: Repositories) -> Mapping[str, int]:
         "removed_node": len(repositories.nodes.list_forgotten()),
         "image_records": len(repositories.image_records.all()),
         "expiry_clock": int(repositories.expiry_clock.get().checked_at > 0),
+        "notification": sum(map(bool, (settings.destinations, repositories.notifications.get_state().incidents))),
+        "tenant_record": len(repositories.tenant_usage.list_records()),
+        "tenant_usage": len(read_tenant_usage(repositories)),
     }
 
 
@@ -183,6 +187,9 @@ async def test_revisions_keep_their_image_pins(release: FairleadRelease) -> None
         repositories.clusters.add_revision(cluster.spec, "", cluster.files, 1.0, image_pins=pins)
         stored = [repositories.clusters.get(cluster.name, number).image_pins for number in (1, 2, 3)]
         released = {"fairlead/api-proxy:3.0": {"linux/amd64": ANY}} if release.version >= (0, 2, 0) else {}
+        if release.version >= (0, 5, 0):  # An entry without a digest records only the program's version.
+            assert stored[0]["docker.io/library/traefik:v3.8.3"] == {}
+            released = {reference: {} for reference in stored[0]} | released
         assert stored == [released, released, pins]
         assert stored[0] == stored[1] != pins
 
