@@ -10,20 +10,21 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
-from itertools import chain
 from urllib.parse import urlsplit
 
 from fairlead_cli.bringup.steps import MAX_PARALLEL_STEPS, cancel_on_exit
-from fairlead_cli.builder.upstream.docker_settings import parse_daemon_settings
+from fairlead_cli.builder.upstream.docker_settings import format_login_command, get_login_server, parse_daemon_settings
 from fairlead_cli.builder.upstream.locations import MIRROR_VARIABLES
 from fairlead_cli.bundle.kubernetes_release import list_kubernetes_release_recipes
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.checks import DOWNLOAD_CHECK, Failure, check_build, require_no_failures
-from fairlead_cli.install.download_probes import DownloadSettings, Probe, Request, list_probes
+from fairlead_cli.install.download_probes import DownloadSettings, list_probes
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.mirrors import read_mirror_settings
+from fairlead_cli.install.probe_results import PULL_LIMIT, FailedDownload, run_probes
 from fairlead_cli.render.console import print_err
+from fairlead_wire.util.terminal_text import escape_controls
 
 _CAUSES = {
     "dns": "the DNS lookup failed",
@@ -31,7 +32,12 @@ _CAUSES = {
     "timeout": "the request timed out",
     "connection": "the connection failed",
     "403": "HTTP status 403, so the site or a proxy blocks this server",
+    "404": "HTTP status 404, so the file or tag does not exist",
+    PULL_LIMIT: "the registry's pull limit is too low for the build, or is used up",
+    "401": "HTTP status 401, so the registry requires a login, rejects the stored login, or has no such image",
+    "invalid": "the response is invalid",
 }
+_LOGIN_CAUSES = ("401", PULL_LIMIT)
 
 
 def require_downloads(images: ImageSupply, access: FleetAccess, alternatives: Sequence[Server] = ()) -> None:
@@ -49,6 +55,7 @@ def require_downloads(images: ImageSupply, access: FleetAccess, alternatives: Se
     if not blocked:
         return
     failures = [f"- {description}" for description in _describe_by_host(blocked)]
+    failures += _list_special_advice(blocked, server)
     if server.facts.has_build:
         warning = f"Warning: These downloads fail on {server.host.name}. The build needs them unless they are cached:"
         print_err("\n".join((warning, *failures)))
@@ -58,36 +65,20 @@ def require_downloads(images: ImageSupply, access: FleetAccess, alternatives: Se
         lines.append(f"{other.host.name} can download everything. To build and run the controller on that server, run:")
         lines.append(f"  {_put_first(access.retry_command, server, other)}")
     else:
-        settings = ", ".join(dict.fromkeys(probe.setting for probe, _ in blocked if probe.setting))
-        mirror = f", or set a mirror with {settings}" if settings else ""
-        lines.append(f"Check the server's firewall and proxy{mirror}.")
+        lines.append(_format_advice(blocked))
     require_no_failures([Failure(server, DOWNLOAD_CHECK, "\n    ".join(lines), is_build_failure=True)])
 
 
-def _find_blocked(images: ImageSupply) -> list[tuple[Probe, str]] | None:
-    """Return each failed probe with the result of its first request, or None if the server cannot send requests."""
+def _find_blocked(images: ImageSupply) -> list[FailedDownload] | None:
+    """Return the downloads that fail, or None if the server cannot send requests."""
     host = images.server.host
     values = dict(re.findall(r"^(\w+)=(.+)$", host.read("print_download_settings"), re.MULTILINE))
     if "can_probe" not in values:
         return None
     variant = images.load_variant()
     names = list_kubernetes_release_recipes(images.release, variant.recipes, only=images.names)
-    probes = list(list_probes(variant, names, _parse_settings(values)))
-    results: dict[Request, str] = {}
-
-    def has_failed(probe: Probe) -> bool:
-        outcomes = [results.get(request, "") for request in probe.requests]
-        if "tls" in outcomes and "has_public_cas" not in values:
-            return False
-        return not any(re.fullmatch(probe.accepted, outcome) for outcome in outcomes)
-
-    # Most servers need only the first request of each probe.
-    for selection in (slice(1), slice(1, None)):
-        requests = [*dict.fromkeys(item for probe in filter(has_failed, probes) for item in probe.requests[selection])]
-        output = host.read("probe_downloads", *chain.from_iterable(requests)) if requests else ""
-        for number, result in re.findall(r"^(\d+) (\w+)$", output, re.MULTILINE):
-            results[requests[int(number)]] = result
-    return [(probe, results.get(probe.requests[0], "connection")) for probe in filter(has_failed, probes)]
+    settings = _parse_settings(values)
+    return run_probes(host, list(list_probes(variant, names, settings)), settings)
 
 
 def _parse_settings(values: Mapping[str, str]) -> DownloadSettings:
@@ -102,20 +93,48 @@ def _parse_settings(values: Mapping[str, str]) -> DownloadSettings:
         has_go_settings="has_go_settings" in values,
         has_pip_settings="has_pip_settings" in values,
         has_container_proxy="has_container_proxy" in values,
+        has_public_cas="has_public_cas" in values,
     )
 
 
-def _describe_by_host(blocked: Sequence[tuple[Probe, str]]) -> list[str]:
-    """Return one line for each host and result."""
-    urls: dict[tuple[str, str], list[str]] = {}
-    for probe, result in blocked:
-        url = probe.requests[0].url
-        urls.setdefault((urlsplit(url).netloc, result), []).append(url)
+def _describe_by_host(blocked: Sequence[FailedDownload]) -> list[str]:
+    """Return one line for each host and cause."""
+    urls: dict[tuple[str, str, str], list[str]] = {}
+    for item in blocked:
+        urls.setdefault((urlsplit(item.url).netloc, item.failed_host, item.cause), []).append(item.url)
     lines = []
-    for (_, result), (first, *others) in urls.items():
+    for (host, failed_host, cause), (first, *others) in urls.items():
         more = f" and {len(others)} more" if others else ""
-        lines.append(f"{first}{more}: {_CAUSES.get(result, f'HTTP status {result}')}")
+        place = "" if failed_host == host else f", at {escape_controls(failed_host)}"
+        lines.append(f"{first}{more}{place}: {_CAUSES.get(cause, f'HTTP status {cause}')}")
     return lines
+
+
+def _list_special_advice(blocked: Sequence[FailedDownload], server: Server) -> list[str]:
+    """Return the probes' own advice, and how to log in to each registry at which that can help."""
+    lines = [item.probe.advice for item in blocked if item.probe.advice]
+    lines += [
+        _explain_login(item.registry, server) for item in blocked if item.registry and item.cause in _LOGIN_CAUSES
+    ]
+    return list(dict.fromkeys(lines))
+
+
+def _explain_login(registry: str, server: Server) -> str:
+    if not server.facts.needs_docker:
+        return f"To log in to {registry}, run `{format_login_command(registry)}` as root on {server.host.name}."
+    config = json.dumps({"auths": {get_login_server(registry): {"username": "USER", "password": "TOKEN"}}})
+    return (
+        f"Docker is not installed yet. To log in to {registry}, create /root/.docker/config.json as root on "
+        f"{server.host.name}, with mode 600 and the content {config}"
+    )
+
+
+def _format_advice(blocked: Sequence[FailedDownload]) -> str:
+    settings = ", ".join(dict.fromkeys(item.probe.setting for item in blocked if item.probe.setting))
+    if all(item.registry and item.cause in (*_LOGIN_CAUSES, "404") for item in blocked):
+        return f"To avoid the registry, set {settings} to a mirror that has the images, or add `--from source`."
+    mirror = f", or set a mirror with {settings}" if settings else ""
+    return f"Check the server's firewall and proxy{mirror}."
 
 
 def _find_other_builder(images: ImageSupply, servers: Sequence[Server]) -> Server | None:

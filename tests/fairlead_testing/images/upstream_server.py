@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import base64
 import gzip
 import hashlib
 import http.server
+import json
 import shutil
 import socket
 import ssl
@@ -13,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from fairlead_cli.builder import layers
 from fairlead_cli.builder.upstream.locations import DOWNLOAD_MIRROR_VARIABLE, REGISTRY_MIRROR_VARIABLE
@@ -20,6 +23,7 @@ from fairlead_cli.images import archive
 from fairlead_testing.network_namespaces import listen_in_container
 from fairlead_wire.images.references import normalize_reference
 
+TOKEN_BYTES = 5000  # more than one atomic write to a pipe
 CLEARSIGNED = """-----BEGIN PGP SIGNED MESSAGE-----
 Hash: SHA512
 
@@ -29,6 +33,42 @@ Hash: SHA512
 c3RhbmQtaW4=
 -----END PGP SIGNATURE-----
 """
+
+
+@dataclass
+class PullLimits:
+    """Docker Hub's tokens and pull limits, as an `intercept`. Every request to the registry requires a token.
+
+    `remaining` has the pulls of each user, or of "" for anonymous callers. Only a GET request for a manifest counts.
+    HEAD succeeds even if no pull remains.
+    """
+
+    remaining: dict[str, int]
+    passwords: dict[str, str] = field(default_factory=dict)
+
+    def __call__(self, request: http.server.BaseHTTPRequestHandler) -> tuple[int, dict, bytes] | None:
+        path = urlsplit(request.path).path
+        scheme, _, credential = request.headers.get("Authorization", "").partition(" ")
+        if path == "/token":
+            user, _, password = base64.b64decode(credential).decode().partition(":")
+            if self.passwords.get(user, "") != password:
+                return 401, {}, b""
+            return 200, {}, json.dumps({"token": f"{user}.{'t' * TOKEN_BYTES}"}).encode()
+        if not path.startswith("/v2/"):
+            return None
+        if scheme != "Bearer":
+            origin = (
+                f"{'https' if isinstance(request.connection, ssl.SSLSocket) else 'http'}://{request.headers['Host']}"
+            )
+            return 401, {"WWW-Authenticate": f'Bearer realm="{origin}/token",service="registry"'}, b""
+        user = credential.partition(".")[0]
+        if "/manifests/" in path:
+            request.extra_headers = {"RateLimit-Remaining": f"{self.remaining[user]};w=21600"}
+            if request.command == "GET":
+                if not self.remaining[user]:
+                    return 429, {}, b""
+                self.remaining[user] -= 1
+        return None
 
 
 @dataclass
@@ -159,6 +199,8 @@ def _serve(upstream: UpstreamServer, listener: socket.socket) -> Iterator[int]:
                 return None
             path, media_type = upstream.files[self.path]
             self.send_response(200)
+            for name, value in getattr(self, "extra_headers", {}).items():
+                self.send_header(name, value)
             self.send_header("Content-Type", media_type)
             self.send_header("Content-Length", str(path.stat().st_size))
             self.send_header("Docker-Content-Digest", f"sha256:{path.name}")

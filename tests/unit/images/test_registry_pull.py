@@ -379,3 +379,11 @@ def test_daemon_settings_are_read_from_docker_info():
     assert (daemon.hub_mirrors, daemon.proxies) == (("https://mirror.example.com/",), {"https": "http://proxy"})
     hosts = ("plain.example.com:5000", "192.0.2.7:5000", "[::1]:5000", "198.51.100.7")
     assert list(map(daemon.is_insecure, hosts)) == [True, True, True, False]
+
+
+def test_advice_names_the_registry_user_and_machine_for_a_login(registry, pull, monkeypatch):
+    monkeypatch.setenv("LOGNAME", "builder")
+    registry.statuses[PATH] = 429
+    with pytest.raises(ImageError) as raised:
+        pull(registry.url)
+    assert f"`docker login {get_host(registry)}` as builder on {socket.gethostname()}" in raised.value.next_step

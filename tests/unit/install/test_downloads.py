@@ -1,5 +1,6 @@
 """`install` tests the downloads of a build before its prompt. The real shell functions request loopback mocks."""
 
+import base64
 import json
 import shlex
 import socket
@@ -8,6 +9,7 @@ import threading
 from contextlib import ExitStack
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import chain
 from types import SimpleNamespace
 from unittest.mock import Mock
 from urllib.parse import urlsplit
@@ -26,10 +28,14 @@ from fairlead_cli.install.images import choose_images
 from fairlead_cli.install.installation import Installation
 from fairlead_cli.install.upgrade import plan_upgrade
 from fairlead_controller.api.actions.preflight import validate_check_names
+from fairlead_testing.dropped_ipv6 import HOSTNAME, drop_ipv6
+from fairlead_testing.images.upstream_server import PullLimits, run_upstream_server
 from fairlead_testing.install_servers import CONTROLLER, DirectoryHost, build_server, write_programs
 from fairlead_wire.errors import Refused
 
 NAMES = frozenset({"etcd", "kubelet"})
+TRAEFIK = frozenset({"traefik"})
+PROBE_FUNCTIONS = ("print_download_settings", "send_requests", "read_docker_config", "query_credential_helper")
 
 
 class Site(ThreadingHTTPServer):
@@ -71,13 +77,13 @@ class ProbingHost(DirectoryHost):
         root.mkdir()
         super().__init__(root)
         self.name = self.target = name
-        write_programs(self.locate("/bin"), "env curl" if client == "curl" else "env")
+        write_programs(self.locate("/bin"), "env base64 timeout curl" if client == "curl" else "env base64 timeout")
         if client == "python3":
             write_programs(self.locate("/bin"), stubs={"python3": f'exec {sys.executable} "$@"'})
         self.put("/etc/ssl/certs/ca-certificates.crt", "certificates")
 
     def read(self, *call):
-        return super().read("eval", f"{self.prelude}\n{shlex.join(call)}") if "download" in call[0] else ""
+        return super().read("eval", f"{self.prelude}\n{shlex.join(call)}") if call[0] in PROBE_FUNCTIONS else ""
 
     def find_public_name(self):
         return self.name
@@ -121,10 +127,10 @@ def curl_host(tmp_path):
     return ProbingHost(tmp_path / "first")
 
 
-def find_problem(host, names=NAMES):
+def find_problem(host, names=NAMES, **facts):
     """Return the failure of `--images-only` on a server, or an empty string."""
     try:
-        check_supply(replace(choose_images(build_server(host=host), None, ""), names=names), FleetAccess(""))
+        check_supply(replace(choose_images(build_server(host=host, **facts), None, ""), names=names), FleetAccess(""))
     except Refused as error:
         [problem] = error.problems
         assert problem.where == "web-1 (downloads)"
@@ -137,7 +143,8 @@ def list_hosts(source="upstream", names=None, **settings):
     variant = images.load_variant()
     recipes = list_kubernetes_release_recipes(images.release, variant.recipes, only=names or images.names)
     probes = list_probes(variant, recipes, DownloadSettings(**settings))
-    return {urlsplit(request.url).netloc for probe in probes for request in probe.requests}
+    sources = (getattr(probe, "requests", None) or probe.repositories for probe in probes)
+    return {urlsplit(source.url).netloc for source in chain.from_iterable(sources)}
 
 
 def test_hosts_follow_from_the_recipes_and_settings():
@@ -151,9 +158,112 @@ def test_hosts_follow_from_the_recipes_and_settings():
     assert list_hosts("source", variables=mirrors) == {"mirror.test", "pypi.org"}
 
 
-def test_token_requests_and_servers_without_head_pass(host, mirror):
-    mirror.respond = lambda method, path: 401 if "/v2/" in path else 403 if method == "HEAD" else 206
+def test_servers_without_head_pass(host, mirror):
+    mirror.respond = lambda method, path: 405 if "/v2/" in path else 403 if method == "HEAD" else 206
     assert find_problem(host) == ""
+
+
+@pytest.fixture
+def hub(mirror, tmp_path, monkeypatch):
+    """Return a registry with tokens and pull limits that has Traefik's image, in place of Docker Hub."""
+    monkeypatch.delenv("FAIRLEAD_REGISTRY_MIRROR")
+    with run_upstream_server(tmp_path / "hub") as server:
+        monkeypatch.setattr("fairlead_cli.builder.upstream.routes.DOCKER_HUB_URL", server.url)
+        server.intercept = PullLimits({"": 1, "robot": 1}, {"robot": 'hunter"2'})
+        images = choose_images(build_server(), None, "")
+        version = (
+            images.load_variant().get_pinned_digest("traefik") or images.list_references()["traefik"].split(":")[1]
+        )
+        server.serve(f"/v2/library/traefik/manifests/{version}", b"{}")
+        yield server
+
+
+def test_manifest_is_found_with_a_token_and_without_using_a_pull(host, hub):
+    assert find_problem(host, TRAEFIK) == ""
+    assert [path.split("?")[0].split("/")[1] for path in hub.requests] == ["v2", "token", "v2"]
+    assert hub.intercept.remaining[""] == 1
+
+
+def test_missing_tag_is_reported(host, hub):
+    hub.files.clear()
+    assert "404" in find_problem(host, TRAEFIK)
+
+
+def test_blocked_token_service_is_named(curl_host, hub, mirror):
+    hub.intercept = lambda _: (401, {"WWW-Authenticate": f'Bearer realm="{mirror.url}/token"'}, b"")
+    mirror.respond = lambda _, path: 403 if "token" in path else 200
+    assert urlsplit(mirror.url).netloc in find_problem(curl_host, TRAEFIK)
+
+
+def test_registry_cannot_add_options_to_curl(curl_host, hub):
+    realm = f'"{hub.url}/token\r\n output = written\r\n #"'
+    hub.intercept = lambda _: (401, {"WWW-Authenticate": f"Bearer realm={realm}"}, b"")
+    assert find_problem(curl_host, TRAEFIK)
+    assert not curl_host.locate("written").exists()
+
+
+@pytest.mark.parametrize(
+    ("headers", "failures", "passes"), [({}, 1, True), ({}, 2, False), ({"Retry-After": "5"}, 2, True)]
+)
+def test_rate_limit_passes_only_if_it_is_short(curl_host, hub, headers, failures, passes):
+    hub.intercept = lambda _: (429, headers, b"") if len(hub.requests) <= failures else None
+    assert (find_problem(curl_host, TRAEFIK) == "") == passes
+
+
+def test_pull_limit_is_reported_with_a_login_that_works_without_docker(host, hub):
+    hub.intercept.remaining[""] = 0
+    assert "`docker login` as root on web-1" in find_problem(host, TRAEFIK)
+    [advice] = [line for line in find_problem(host, TRAEFIK, programs="apt-get flock").splitlines() if "auths" in line]
+    config = advice[advice.index("{") :].replace("USER", "robot")
+    host.put("/root/.docker/config.json", config.replace("TOKEN", "wrong"))
+    assert "401" in find_problem(host, TRAEFIK)
+    host.put("/root/.docker/config.json", config.replace("TOKEN", 'hunter\\"2'))
+    assert find_problem(host, TRAEFIK) == ""
+
+
+def test_limit_must_cover_every_image_of_the_registry(curl_host, hub):
+    limits = {"RateLimit-Remaining": "1;w=21600"}
+    hub.intercept = lambda _: (200, limits, b"")
+    assert "docker login" in find_problem(curl_host, TRAEFIK | {"busybox"})
+    limits["RateLimit-Remaining"] = "9;w=21600"
+    assert find_problem(curl_host, TRAEFIK | {"busybox"}) == ""
+
+
+def test_login_of_a_credential_helper_is_in_no_argument_or_variable(host, hub):
+    hub.intercept.remaining[""] = 0
+    host.put("/root/.docker/config.json", '{"credsStore": "vault"}')
+    login = json.dumps({"Username": "robot", "Secret": 'hunter"2'})
+    client = next(name for name in ("curl", "python3") if host.locate(f"/bin/{name}").exists())
+    host.locate(f"/bin/{client}").rename(host.locate("/bin/client"))
+    recorder = 'printf "%s\\n" "$*" >>calls; env >>calls; exec client "$@"'
+    write_programs(host.locate("/bin"), stubs={"docker-credential-vault": f"printf %s '{login}'", client: recorder})
+    assert find_problem(host, TRAEFIK) == ""
+    calls = host.locate("calls").read_text()
+    assert not [secret for secret in ("hunter", base64.b64encode(b"robot:").decode(), "robot.ttt") if secret in calls]
+
+
+def test_identity_token_is_exchanged(host, hub):
+    limits = hub.intercept
+
+    def intercept(request):
+        if request.command != "POST":
+            return limits(request)
+        form = request.rfile.read(int(request.headers["Content-Length"]))
+        return (200, {}, b'{"access_token": "robot.t"}') if b"refresh_token=secret" in form else (401, {}, b"")
+
+    hub.intercept = intercept
+    limits.remaining[""] = 0
+    host.put("/root/.docker/config.json", '{"auths": {"https://index.docker.io/v1/": {"identitytoken": "secret"}}}')
+    assert find_problem(host, TRAEFIK) == ""
+
+
+def test_python_on_the_server_falls_back_to_ipv4(mirror, tmp_path, monkeypatch):
+    host = ProbingHost(tmp_path / "first", "python3")
+    use_mirror(monkeypatch, mirror.url.replace("127.0.0.1", HOSTNAME))
+    with drop_ipv6() as resolver:
+        host.put("/sitecustomize.py", resolver)
+        write_programs(host.locate("/bin"), stubs={"python3": f'shift; PYTHONPATH=. exec {sys.executable} "$@"'})
+        assert find_problem(host, TRAEFIK) == ""
 
 
 @pytest.mark.parametrize("blocked", ["/v2/registry.k8s.io/", "/dl.k8s.io/"])
@@ -171,11 +281,16 @@ def test_silent_host_fails_at_the_deadline(host, monkeypatch):
         assert "timed out" in find_problem(host, frozenset({"etcd"}))
 
 
-def test_proxy_of_the_server_is_used(host, mirror, start_site):
+def test_proxy_of_the_server_is_used(host, mirror, start_site, monkeypatch):
     mirror.respond = lambda *_: 403
+    monkeypatch.setenv("FAIRLEAD_REGISTRY_MIRROR", f"http://{HOSTNAME}")  # a pull from loopback uses no proxy
     host.prelude = f"export HTTP_PROXY={start_site().url}"
-    assert find_problem(host) == ""
-    assert mirror.paths == []
+    with drop_ipv6():
+        [failure] = [line for line in find_problem(host).splitlines() if "403" in line]
+        assert "/debian/" in failure  # the build's containers do not inherit the variable
+        host.put("/root/.docker/config.json", '{"proxies": {}}')
+        assert find_problem(host) == ""
+    assert all(path.startswith("/debian/") for path in mirror.paths)
 
 
 @pytest.mark.parametrize("login", ["user:secret", "user:secret==", "user:secret@1", "user:secret/1=="])
@@ -190,14 +305,16 @@ def test_settings_on_the_server_are_followed_without_credentials(curl_host, mirr
     assert "secret" not in curl_host.read("print_download_settings")
 
 
-def test_registries_are_also_tried_with_the_mirrors_and_proxy_of_docker():
+def test_registries_are_also_tried_with_the_mirrors_and_proxy_of_docker(monkeypatch):
+    monkeypatch.setattr("socket.getaddrinfo", None)  # the workstation may have no DNS
     info = {"RegistryConfig": {"Mirrors": ["https://hub.test/"]}, "HttpsProxy": "http://proxy.test"}
     outputs = {"print_download_settings": f"can_probe=1\nhas_pip_settings=1\ndocker_info={json.dumps(info)}"}
 
     def read(function, *arguments):
-        requests = enumerate(zip(arguments[::2], arguments[1::2], strict=True))
-        works = [number for number, (url, proxy) in requests if "hub.test" in url and proxy == "http://proxy.test"]
-        return outputs.get(function) or "\n".join(f"{number} 200" for number in works)
+        requests = enumerate(zip(arguments[1::2], arguments[2::2], strict=True))
+        works = [number for number, (proxy, url) in requests if "hub.test" in url and proxy == "http://proxy.test"]
+        response = base64.b64encode(b"HTTP/2 103\r\nlink: x\r\n\r\nHTTP/2 200 \r\n\r\n").decode()
+        return outputs.get(function) or "\n".join(f"{number} {response}" for number in works)
 
     host = SimpleNamespace(name="web-1", read=read)
     assert find_problem(host, frozenset({"traefik"})) == ""

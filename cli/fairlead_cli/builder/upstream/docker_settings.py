@@ -8,7 +8,7 @@ import os
 import socket
 import ssl
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
@@ -41,6 +41,8 @@ class DaemonSettings:
         """Return whether Docker would use a registry at "HOST[:PORT]" without TLS or with an unverified certificate."""
         if host in self.insecure_hosts:
             return True
+        if not self.insecure_cidrs:
+            return False
         try:
             addresses = socket.getaddrinfo(urlsplit(f"//{host}").hostname, None)
         except (OSError, ValueError):  # only a proxy may be able to resolve the name
@@ -69,18 +71,43 @@ def parse_daemon_settings(info: Mapping[str, Any]) -> DaemonSettings:
     )
 
 
-def find_login(host: str) -> Login | None:
-    """Return a registry's login from Docker's configuration or its credential helper.
+def _read_config() -> bytes:
+    return Path(os.environ.get("DOCKER_CONFIG") or "~/.docker", "config.json").expanduser().read_bytes()
+
+
+def _query_helper(helper: str, server: str) -> str:
+    command = [f"docker-credential-{helper}", "get"]
+    return subprocess.run(
+        command, input=server, capture_output=True, text=True, timeout=HELPER_TIMEOUT_SECONDS, check=True
+    ).stdout
+
+
+def get_login_server(host: str) -> str:
+    """Return a registry's key in Docker's configuration."""
+    return HUB_LOGIN_SERVER if host == DOCKER_HUB else host
+
+
+def format_login_command(host: str) -> str:
+    """Return the command that logs in to a registry."""
+    return "docker login" if host == DOCKER_HUB else f"docker login {host}"
+
+
+def find_login(
+    host: str,
+    read_config: Callable[[], str | bytes] = _read_config,
+    query_helper: Callable[[str, str], str] = _query_helper,
+) -> Login | None:
+    """Return a registry's login from Docker's configuration or its credential helper, by default on this machine.
 
     An unreadable login counts as none, because upstream's images are public.
     """
-    server = HUB_LOGIN_SERVER if host == DOCKER_HUB else host
-    path = Path(os.environ.get("DOCKER_CONFIG") or "~/.docker", "config.json")
+    server = get_login_server(host)
     invalid_json = (ValueError, KeyError, TypeError, AttributeError)
     with suppress(subprocess.SubprocessError, OSError, RuntimeError, *invalid_json):
-        config = json.loads(path.expanduser().read_bytes())
+        config = json.loads(read_config())
         if helper := (config.get("credHelpers") or {}).get(server, config.get("credsStore")):
-            return _query_helper(helper, server)
+            stored = json.loads(query_helper(helper, server))
+            return Login(stored["Username"], stored["Secret"]) if stored["Secret"] else None
         entries = {_parse_host(name): entry for name, entry in config["auths"].items()}
         return _parse_login(config["auths"].get(server) or entries[_parse_host(server)])
     return None
@@ -98,15 +125,6 @@ def _parse_login(entry: Mapping[str, str]) -> Login:
         return Login(entry["username"], entry["password"])
     username, password = base64.b64decode(entry["auth"]).decode().split(":", 1)
     return Login(username, password)
-
-
-def _query_helper(helper: str, server: str) -> Login | None:
-    command = [f"docker-credential-{helper}", "get"]
-    result = subprocess.run(
-        command, input=server, capture_output=True, text=True, timeout=HELPER_TIMEOUT_SECONDS, check=True
-    )
-    entry = json.loads(result.stdout)
-    return Login(entry["Username"], entry["Secret"]) if entry["Secret"] else None
 
 
 def create_tls_context(host: str, is_insecure: bool) -> ssl.SSLContext:

@@ -33,7 +33,7 @@ TIMEOUT_MESSAGE = (
     f"{DOWNLOAD_MIRROR_VARIABLE} to mirrors."
 )
 ADVICE = (
-    "Try again later, run `docker login` if the registry limits anonymous requests, or set "
+    "Try again later, run `docker login` on this machine if the registry limits anonymous requests, or set "
     f"{REGISTRY_MIRROR_VARIABLE} to a mirror."
 )
 

@@ -7,9 +7,11 @@ document that refers to it, starting from the pinned digest.
 
 from __future__ import annotations
 
+import getpass
 import gzip
 import hashlib
 import json
+import socket
 import zlib
 from collections.abc import Iterator, Sequence
 
@@ -17,7 +19,7 @@ from fairlead_cli.builder.bounded_download import DownloadFailed
 from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.provenance import Provenance, Source
 from fairlead_cli.builder.retries import may_be_temporary, retry_transfer
-from fairlead_cli.builder.upstream.docker_settings import DaemonSettings
+from fairlead_cli.builder.upstream.docker_settings import DaemonSettings, format_login_command
 from fairlead_cli.builder.upstream.download import MAX_FILE_BYTES, MEGABYTE
 from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, UpstreamLocations
 from fairlead_cli.builder.upstream.manifests import MEDIA_TYPES, Descriptor, parse_manifest
@@ -28,10 +30,6 @@ from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter
 from fairlead_wire.images.references import normalize_reference
 
-ADVICE = (
-    "Try again, run `docker login` if the registry requires a login or limits anonymous pulls, set "
-    f"{REGISTRY_MIRROR_VARIABLE} to a mirror, or add `--from source` to build all images instead."
-)
 MAX_DOCUMENT_BYTES = 4 << 20  # the limit of the OCI distribution specification for manifests
 MAX_UNPACKED_LAYER_BYTES = 4 * MAX_FILE_BYTES
 
@@ -90,7 +88,7 @@ class _Pull:
                 return self._fetch_image(RegistryClient(repository, self._daemon))
             except DownloadFailed as error:
                 failures.append(f"Cannot pull {self.reference} from {repository.host}: {error}.")
-        raise ImageError("\n".join(failures), ADVICE)
+        raise ImageError("\n".join(failures), _format_advice(repositories[-1]))
 
     def _fetch_image(self, client: RegistryClient) -> tuple[str, archive.Image]:
         version = self._pinned_digest or self.reference.rpartition(":")[2]
@@ -138,6 +136,19 @@ class _Pull:
         except (gzip.BadGzipFile, EOFError, zlib.error) as error:
             raise DownloadFailed(f"a layer is not a valid archive: {error}") from error
         return archive.adopt_blob(self._job.scratch, unpacked)
+
+
+def _format_advice(repository: Repository) -> str:
+    """Return the next step after a failed pull. `fairlead install` shows it on another machine."""
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # the user ID has no name
+        user = "the same user"
+    return (
+        f"Try again, set {REGISTRY_MIRROR_VARIABLE} to a mirror, or add `--from source` to build all images instead. "
+        "If the registry requires a login or limits anonymous pulls, run "
+        f"`{format_login_command(repository.login_hosts[0])}` as {user} on {socket.gethostname()}."
+    )
 
 
 def _read_verified(client: RegistryClient, kind: str, descriptor: Descriptor, max_bytes: int) -> Iterator[bytes]:

@@ -38,36 +38,53 @@ TOKEN = re.compile(r"[!-~]+")
 
 
 class RegistryClient:
-    """Reads the manifests and blobs of one repository. Callers verify the content."""
+    """Reads the manifests and blobs of one repository. Callers verify the content.
 
-    def __init__(self, repository: Repository, daemon: DaemonSettings) -> None:
+    `proxies` replaces the proxy variables of the environment.
+    """
+
+    def __init__(
+        self, repository: Repository, daemon: DaemonSettings, proxies: Mapping[str, str] | None = None
+    ) -> None:
         self._repository = repository
         self._is_insecure = daemon.is_insecure(repository.host)
-        self._routes = list_routes(repository.url, self._is_insecure, urllib.request.getproxies(), daemon.proxies)
+        own_proxies = urllib.request.getproxies() if proxies is None else proxies
+        self._routes = list_routes(repository.url, self._is_insecure, own_proxies, daemon.proxies)
         self._authorizations: dict[str, str] = {}  # by origin
 
     def read(self, path: str, max_bytes: int, accept: str = "*/*") -> Iterator[bytes]:
         """Yield the content at a path such as "blobs/DIGEST". Raises DownloadFailed."""
         with convert_errors():
-            route, reply = self._connect(path, accept)
-            authenticated: set[str] = set()
-            # Each origin may require one new token, because there is none yet or because it has expired.
-            while reply.status == HTTPStatus.UNAUTHORIZED and (origin := _get_origin(reply.url)) not in authenticated:
-                reply.close()
-                if len(authenticated) > MAX_REDIRECTS:
-                    break
-                self._authorizations[origin] = self._authenticate(route, reply)
-                authenticated.add(origin)
-                route, reply = self._connect(path, accept)
-            yield from _read_content(reply, max_bytes)
+            yield from _read_content(self._request("GET", path, accept), max_bytes)
 
-    def _connect(self, path: str, accept: str) -> tuple[Route, http.client.HTTPResponse]:
+    def read_headers(self, path: str, accept: str) -> http.client.HTTPMessage:
+        """Return the headers of a path from a HEAD request. Raises DownloadFailed."""
+        with convert_errors(), self._request("HEAD", path, accept) as reply:
+            if reply.status != HTTPStatus.OK:
+                raise _build_status_failure(reply)
+            return reply.headers
+
+    def _request(self, method: str, path: str, accept: str) -> http.client.HTTPResponse:
+        """Request a path, and authenticate if that is required."""
+        route, reply = self._connect(method, path, accept)
+        authenticated: set[str] = set()
+        # Each origin may require one new token, because there is none yet or because it has expired.
+        while reply.status == HTTPStatus.UNAUTHORIZED and (origin := _get_origin(reply.url)) not in authenticated:
+            reply.close()
+            if len(authenticated) > MAX_REDIRECTS:
+                break
+            self._authorizations[origin] = self._authenticate(route, reply)
+            authenticated.add(origin)
+            route, reply = self._connect(method, path, accept)
+        return reply
+
+    def _connect(self, method: str, path: str, accept: str) -> tuple[Route, http.client.HTTPResponse]:
         """Request a path on the first route that returns any response, and use only that route from then on."""
         failures = []
         for route in self._routes:
             url = f"{route.url}/v2/{self._repository.name}/{path}"
             try:
-                reply = self._send(route, url, self._authorizations, accept)
+                reply = self._send(route, method, url, self._authorizations, accept)
             except DownloadFailed as error:
                 failures.append(str(error))
             else:
@@ -76,7 +93,13 @@ class RegistryClient:
         raise DownloadFailed("; ".join(failures))
 
     def _send(
-        self, route: Route, url: str, authorizations: Mapping[str, str], accept: str, form: bytes | None = None
+        self,
+        route: Route,
+        method: str,
+        url: str,
+        authorizations: Mapping[str, str],
+        accept: str,
+        form: bytes | None = None,
     ) -> http.client.HTTPResponse:
         """Send a request and follow its redirects. Errors name only the origin, because a CDN's URL is a credential."""
         for _ in range(MAX_REDIRECTS + 1):
@@ -86,12 +109,13 @@ class RegistryClient:
                 headers["Authorization"] = authorizations[origin]
             proxies = route.choose_proxies(url)
             with convert_errors(f"cannot connect to {origin}{' through the proxy' if proxies else ''}: "):
-                reply = self._open(urllib.request.Request(url, form, headers), proxies)  # noqa: S310
-            if reply.status not in REDIRECT_STATUSES or "Location" not in reply.headers:
+                reply = self._open(urllib.request.Request(url, form, headers, method=method), proxies)  # noqa: S310
+            url = find_redirect(reply)
+            if not url:
                 return reply
-            reply.close()
-            url = urljoin(url, quote(reply.headers["Location"], safe=string.punctuation, encoding="iso-8859-1"))
-            form = None
+            if method == "POST":
+                method = "GET"
+                form = None
         raise DownloadFailed(f"more than {MAX_REDIRECTS} redirects")
 
     def _open(self, request: urllib.request.Request, proxies: Mapping[str, str]) -> http.client.HTTPResponse:
@@ -121,11 +145,11 @@ class RegistryClient:
             fields["service"] = challenge["service"]
         if login and login.username == IDENTITY_TOKEN_USER:
             fields |= {"grant_type": "refresh_token", "refresh_token": login.secret, "client_id": USER_AGENT}
-            reply = self._send(route, realm, {}, "*/*", urlencode(fields).encode())
+            reply = self._send(route, "POST", realm, {}, "*/*", urlencode(fields).encode())
         else:
             authorizations = {_get_origin(realm): _format_basic(login)} if login else {}
             separator = "&" if "?" in realm else "?"
-            reply = self._send(route, f"{realm}{separator}{urlencode(fields)}", authorizations, "*/*")
+            reply = self._send(route, "GET", f"{realm}{separator}{urlencode(fields)}", authorizations, "*/*")
         content = b"".join(_read_content(reply, MAX_TOKEN_BYTES))
         try:
             document = json.loads(content)
@@ -148,7 +172,18 @@ class RegistryClient:
 
     @cached_property
     def _login(self) -> Login | None:
-        return next(filter(None, map(find_login, self._repository.login_hosts)), None)
+        return next(filter(None, map(self._find_login, self._repository.login_hosts)), None)
+
+    def _find_login(self, host: str) -> Login | None:
+        return find_login(host)
+
+
+def find_redirect(reply: http.client.HTTPResponse) -> str:
+    """Close a response that redirects, and return the next URL. Return an empty string for any other response."""
+    if reply.status not in REDIRECT_STATUSES or "Location" not in reply.headers:
+        return ""
+    reply.close()
+    return urljoin(reply.url, quote(reply.headers["Location"], safe=string.punctuation, encoding="iso-8859-1"))
 
 
 def _read_content(reply: http.client.HTTPResponse, max_bytes: int) -> Iterator[bytes]:

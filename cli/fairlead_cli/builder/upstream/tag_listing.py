@@ -60,15 +60,21 @@ class TagListClient(RegistryClient):
         return None if following == query else following  # registry.k8s.io drops the query in its redirect
 
     def _send(
-        self, route: Route, url: str, authorizations: Mapping[str, str], accept: str, form: bytes | None = None
+        self,
+        route: Route,
+        method: str,
+        url: str,
+        authorizations: Mapping[str, str],
+        accept: str,
+        form: bytes | None = None,
     ) -> http.client.HTTPResponse:
         """Send a request, repeat it once after a short rate limit, and keep the response's links."""
-        reply = super()._send(route, url, authorizations, accept, form)
+        reply = super()._send(route, method, url, authorizations, accept, form)
         is_first_limit = reply.status == HTTPStatus.TOO_MANY_REQUESTS and not self._has_waited
         if is_first_limit and wait_for_retry(reply.headers.get("Retry-After", ""), self._deadline):
             self._has_waited = True
             reply.close()
-            reply = super()._send(route, url, authorizations, accept, form)
+            reply = super()._send(route, method, url, authorizations, accept, form)
         self._links = ", ".join(reply.headers.get_all("Link", ()))
         return reply
 
