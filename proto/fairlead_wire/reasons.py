@@ -101,7 +101,7 @@ class Reason(StrEnum):
     UPGRADE_IRREVERSIBLE = auto()
     """The upgrade has passed its point of no return. The error names the snapshot to restore."""
     UPDATE_UNDONE = auto()
-    """A patch failed to start, and `fairlead update` has returned the cluster to its previous versions."""
+    """A patch failed to start, and the controller has returned the cluster to its previous versions."""
     ROLLOUT_PAUSED = auto()
     """A rotation cannot start while the cluster's rollout is paused."""
     CHANGES_PENDING = auto()

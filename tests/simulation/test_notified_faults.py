@@ -12,6 +12,7 @@ from fairlead_controller.plan.status.facts import FleetFacts
 from fairlead_controller.process.notifications import notifier
 from fairlead_testing.simulation import tables
 from fairlead_testing.simulation.controller import SimulatedController
+from fairlead_testing.simulation.failed_update import FailedUpdateScenario
 from fairlead_testing.simulation.mixed import fleet as mixed_fleet
 from fairlead_testing.simulation.mixed.scenario import MixedScenario
 from fairlead_testing.simulation.mixed.schedule import run_steps
@@ -74,6 +75,18 @@ def test_lost_servers_cause_one_message_across_a_controller_restart(tmp_path, se
         assert [item.kind for item in sent] == [MessageKind.FAILURE, MessageKind.RESOLVED]
 
     run_scenario(lambda: MixedScenario(tmp_path, 3, 3, 1), run, tmp_path)
+
+
+def test_undone_update_causes_one_warning_with_its_cause(tmp_path, sent):
+    async def run(scenario: FailedUpdateScenario) -> None:
+        await scenario.start_broken_update()
+        await scenario.assert_undone_once()
+        await scenario.fleet.advance_time(150)
+        [message] = sent
+        assert message.kind is MessageKind.WARNING
+        assert all(term in message.body for term in ("update-failed", "kube-scheduler"))
+
+    run_scenario(lambda: FailedUpdateScenario(tmp_path, 1, 1, 1), run, tmp_path)
 
 
 @pytest.mark.parametrize(

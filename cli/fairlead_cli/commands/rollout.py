@@ -304,8 +304,8 @@ def undo(
             "--to-revision",
             metavar="N",
             min=1,
-            help="Revision to return to. Default: the one from before a running upgrade, or else the previous one, "
-            "skipping node replacements and Helm retries.",
+            help="Revision to return to. Default: the one from before a running upgrade or a failed update, or "
+            "else the previous one, skipping node replacements and Helm retries.",
         ),
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan without changing the cluster.")] = False,

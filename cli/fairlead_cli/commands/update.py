@@ -97,8 +97,8 @@ def update(
 
     Finds newer patches of Kubernetes, etcd, containerd, runc, CoreDNS, flannel, Helm, restic and the add-ons, and
     Debian's security updates for their images. Shows the plan and prompts. Then builds the images on the controller's
-    server, and rolls them out. If a patch fails, the cluster returns to its previous versions. To revert a completed
-    update, run `fairlead rollout undo`.
+    server, and rolls them out. If a patch fails, the controller returns the cluster to its previous versions, even
+    after Ctrl-C or a lost connection. To revert a completed update, run `fairlead rollout undo`.
 
     Only --kubernetes changes a minor version.
 

@@ -196,6 +196,12 @@ def check_succeeded(operation: Operation, command: str) -> None:
         if (rolling := operation.rolling).error:
             message = f"The {rolling.kind} stopped in phase {get_running_phase(operation)}: {rolling.error}."
             raise FairleadError(message, rolling.next_step)
+        if operation.undo.operation:
+            raise FairleadError(
+                f"The update failed: {indent_excerpt(operation.error)}",
+                f"The controller returns the cluster to revision {operation.undo.revision}. Follow that with "
+                f"`fairlead rollout status {get_short_name(operation.cluster)} --wait`.",
+            )
         raise FairleadError(
             indent_excerpt(operation.error) or "The operation failed.",
             f"Fix the cause, then run `{command}` to resume." if is_repeatable else f"{events} for details.",

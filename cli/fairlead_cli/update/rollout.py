@@ -1,19 +1,18 @@
-"""Obtains the images of an update, and rolls them out through an ordinary plan. A failed patch is undone."""
+"""Obtains the images of an update, and rolls them out through an ordinary plan. The controller undoes a failure."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from contextlib import suppress
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import NoReturn, cast
 
-from fairlead.api.v1 import clusters_pb2, images_pb2, operations_pb2, rollbacks_pb2
+from fairlead.api.v1 import clusters_pb2, operations_pb2, rollbacks_pb2
 from fairlead_cli.bringup.fleet import find_unfinished_operation
 from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
 from fairlead_cli.framework.bundle_check import ClusterPlan, remove_bundle_findings
 from fairlead_cli.framework.operation import Operation, OperationRun, handle_interrupt
 from fairlead_cli.framework.prompts import ask, require_consent
-from fairlead_cli.images.running import list_running_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.added_images import ImageOrder, order_added_images, plan_order, run_order
 from fairlead_cli.render.console import print_err
@@ -25,9 +24,8 @@ from fairlead_cli.update.spec_file import write_kubernetes_version
 from fairlead_cli.update.survey import Survey, UpdateOptions
 from fairlead_wire.display.log_excerpts import indent_excerpt
 from fairlead_wire.errors import FairleadError, Invalid, Problem, Refused
-from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.references import normalize_reference
-from fairlead_wire.images.versions import KUBERNETES, format_version_options, parse_image
+from fairlead_wire.images.versions import KUBERNETES
 from fairlead_wire.reasons import Reason
 
 
@@ -155,69 +153,56 @@ class UpdateRollout:
             update=self._build_request(order.references), pin=plan.pin, skip_checks=skipped
         )
         name = self.survey.cluster
-        undo = f"{self.run.program} rollout undo {name} --to {plan.base_revision}"
-        note = "If the update fails from now on, it is not undone automatically."
-        with handle_interrupt(self.run.format_watch_command(name), undo, note):
+        watch = self.run.format_watch_command(name)
+        cancel = f"{self.run.program} rollout undo {name} --to {plan.base_revision}"
+        with handle_interrupt(watch, cancel):
             response = self.run.call(lambda client: client.clusters.ApplyCluster, request, PLAN_TIMEOUT_SECONDS)
             self._write_version(self.cluster.kubernetes_version, plan.kubernetes_version)
+        outcome = (
+            "the controller undoes it" if response.operation.HasField("undo") else "it is not undone automatically"
+        )
+        with handle_interrupt(watch, cancel, f"If the update fails, {outcome}."):
             # A minor upgrade has its own phases for a failure, and can be past its point of no return.
             operation = self.run.follow(response.operation, may_fail=not plan.HasField("upgrade"))
-            if operation.state == operations_pb2.OPERATION_STATE_FAILED:
-                self._undo(operation, plan, order)
+        if operation.state == operations_pb2.OPERATION_STATE_FAILED:
+            with handle_interrupt(watch):
+                self._follow_undo(operation, plan)
         return operation
 
-    def _undo(self, failed: Operation, plan: ClusterPlan, order: ImageOrder) -> None:
-        """Return to the revision from before the update, and raise an error with the cause."""
-        name, revision = self.survey.cluster, plan.base_revision
+    def _follow_undo(self, failed: Operation, plan: ClusterPlan) -> NoReturn:
+        """Wait for the return to the revision from before the update, and raise an error with the cause."""
+        name = self.survey.cluster
+        revision = plan.base_revision
         cause = indent_excerpt(failed.error)
+        repair = f"Run `{self.run.program} why {name}`, then `{self.run.program} rollout undo {name} --to {revision}`."
+        if failed.undo.refusal:
+            raise FairleadError(f"The update failed, and is not undone. {failed.undo.refusal} Cause: {cause}", repair)
         print_err(f"\nThe update failed: {cause}\nReturning to revision {revision}.\n")
-        request = rollbacks_pb2.UndoRolloutRequest(
-            cluster=self.cluster.name, revision=revision, skip_checks=self.access.target.skipped_checks
-        )
         try:
-            response = self.run.call(lambda client: client.rollbacks.UndoRollout, request, PLAN_TIMEOUT_SECONDS)
+            undo = self._fetch_undo(failed, revision)
             self._write_version(plan.kubernetes_version, self.cluster.kubernetes_version)
-            self._delete_tags(plan, order, failed)
-            self.run.follow(response.operation)
+            self.run.follow(undo)
         except FairleadError as error:
-            raise FairleadError(
-                f"The update failed, and so did the return to revision {revision}: {error.message}",
-                f"Run `{self.run.program} why {name}`, then `{self.run.program} rollout undo {name} --to {revision}`.",
-                error.problems,
-            ) from error
+            message = f"The update failed, and so did the return to revision {revision}: {error.message}"
+            raise FairleadError(message, repair, error.problems) from error
         raise FairleadError(
             f"The update failed, and cluster {name} has its previous versions again: {cause}",
             "To update the other programs, select them with `--only`.",
             reason=Reason.UPDATE_UNDONE,
         )
 
-    def _delete_tags(self, plan: ClusterPlan, order: ImageOrder, failed: Operation) -> None:
-        """Keep the next apply and new clusters from using the failed images. The builds of revisions stay.
-
-        Other clusters may need a tag that the fleet had before, so it is deleted only if its own component has failed.
-        """
-        broken = {step.component for step in failed.steps if step.state == "failed"}
-        for name, reference in {**self._list_unused_patches(plan, broken), **order.references}.items():
-            if reference in self.cluster.images.values() and name not in broken:
-                continue
-            request = images_pb2.DeleteFleetImageRequest(reference=normalize_reference(reference))
-            with suppress(FairleadError):  # `fairlead status` reports the builds that remain
-                self.run.call(lambda client: client.images.DeleteFleetImage, request)
-
-    def _list_unused_patches(self, plan: ClusterPlan, names: Collection[str]) -> dict[str, str]:
-        """Return the unpinned patches of these images that no cluster runs, such as those of an interrupted run."""
-        try:
-            running = self.access.run(lambda client: list_running_images(client, ""))
-        except FairleadError:
-            return {}
-        used = {strip_build_tag(image.reference) for image in running}
-        return {
-            name: reference
-            for name, reference in self._list_new_tags(plan).items()
-            if name in names
-            and normalize_reference(reference) not in used
-            and format_version_options(parse_image(reference)[1], plan.kubernetes_version)
-        }
+    def _fetch_undo(self, failed: Operation, revision: int) -> Operation:
+        """Return the operation that undoes a failed update. A controller before 0.6.0 starts it only on request."""
+        if failed.HasField("undo"):
+            lookup = operations_pb2.GetOperationRequest(name=failed.undo.operation)
+            response = self.run.call(lambda client: client.operations.GetOperation, lookup)
+        else:
+            print_err(f"This controller keeps the failed images. Delete them with `{self.run.program} images rm`.")
+            request = rollbacks_pb2.UndoRolloutRequest(
+                cluster=self.cluster.name, revision=revision, skip_checks=self.access.target.skipped_checks
+            )
+            response = self.run.call(lambda client: client.rollbacks.UndoRollout, request, PLAN_TIMEOUT_SECONDS)
+        return cast(Operation, response.operation)
 
     def _write_version(self, old: str, new: str) -> None:
         """Set the Kubernetes version in the user's spec, so that the next apply does not change it back."""

@@ -50,11 +50,32 @@ class Step:
 
 
 @dataclass(frozen=True)
+class AutomaticUndo:
+    """How the controller undoes an update if it fails.
+
+    - `revision`: the revision to return to.
+    - `generation`: that of the fleet's database when the update was accepted.
+    - `imported_images`: the names of the images that the caller has imported for this update.
+    - `may_delete_tags`: whether the caller is allowed to delete images from the fleet's registry.
+    - `operation_id`, `refusal`: a failed update has either the operation that undoes it, or the reason for having none.
+    """
+
+    revision: int
+    generation: int = 0
+    imported_images: tuple[str, ...] = ()
+    may_delete_tags: bool = False
+    operation_id: str = ""
+    refusal: str = ""
+
+
+@dataclass(frozen=True)
 class Operation:
     """A long-running change to a cluster. Times are Unix times, 0 if not reached yet.
 
     `node` names the node that the operation removes or replaces, and `successor` the replacement node. Such an
     operation runs in parallel with other nodes' operations and with the one that applies a revision.
+
+    `undo` is set only for an update within a minor version of Kubernetes.
     """
 
     id: str
@@ -70,6 +91,7 @@ class Operation:
     principal: str = ""
     node: str = ""
     successor: str = ""
+    undo: AutomaticUndo | None = None
 
     @property
     def subject(self) -> str:
@@ -100,6 +122,34 @@ def find_last_successful_apply(operations: Iterable[Operation]) -> Operation | N
         if operation.kind is OperationKind.APPLY and operation.state is OperationState.SUCCEEDED and not operation.node:
             return operation
     return None
+
+
+@dataclass(frozen=True)
+class FailedUpdate:
+    """A failed update. `latest` is the successful or else the newest apply of the cluster's current revision."""
+
+    operation: Operation
+    undo: AutomaticUndo
+    latest: Operation
+
+
+def find_failed_update(operations: Iterable[Operation], revision: int) -> FailedUpdate | None:
+    """Return the failed update whose revision, or whose undo, is a cluster's current `revision`.
+
+    `operations` must be newest first. An update that a later apply has completed no longer counts as failed.
+    """
+    own = takewhile(lambda operation: operation.kind is not OperationKind.DELETE, operations)
+    applies = [operation for operation in own if operation.kind is OperationKind.APPLY and not operation.node]
+    update = next((item for item in applies if item.undo and item.state is OperationState.FAILED), None)
+    if update is None or update.undo is None:
+        return None
+    succeeded = (item for item in applies if item.revision == revision and item.state is OperationState.SUCCEEDED)
+    latest = next(succeeded, applies[0])
+    if update.undo.operation_id:
+        is_current = revision == update.revision + 1
+    else:
+        is_current = revision == update.revision and latest.state is not OperationState.SUCCEEDED
+    return FailedUpdate(update, update.undo, latest) if is_current else None
 
 
 def list_replacements(operations: Iterable[Operation]) -> list[Operation]:

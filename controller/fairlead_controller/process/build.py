@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
+from fairlead_controller.api.actions.rollback.failed_update import undo_failed_update
 from fairlead_controller.api.dependencies import ApiDependencies, get_agent_image, get_empty_disk_usage
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
@@ -122,4 +124,5 @@ def build_subsystems(
         back_up_to_nodes=back_up_to_nodes,
         supervisor=supervisor,
     )
+    reconciler.on_update_failed(partial(undo_failed_update, deps))
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))

@@ -14,6 +14,8 @@ These races shape a round:
 - Agents and watchers must never see a change that the database could still reject. They are therefore notified only
   after the commit. If the controller crashes in between, each agent receives its assignment when it reconnects.
 
+A round that finds a failed update ends with its undo, which is a new revision. An error there repeats the round.
+
 The timers for drains, outages and connectivity checks are in memory, so a restart of the controller restarts them. A
 restored database is planned, but no round is stored until an admin confirms the restore.
 """
@@ -22,7 +24,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -70,6 +72,9 @@ from fairlead_wire.util.supervisor import Supervisor
 
 _SLOW_RECHECK_SECONDS = 30.0
 """No agent update starts a round when a node stops being slow or silent."""
+
+UndoUpdate = Callable[[Operation, Sequence[Step]], Awaitable[None]]
+"""Ends a failed update and starts its undo. The steps are those of the round that found the failure."""
 
 
 class MutableObservationView(ObservationView, Protocol):
@@ -157,6 +162,11 @@ class ClusterReconciler:
         self._wake_scheduler = WakeScheduler(clock.now, self.wake, self._background)
         self._prefetcher = ImagePrefetcher(instructions, self.wake, self._background) if instructions else None
         self._restore_inspector = RestoreInspector(store, instructions, self.wake, self._background)
+        self._undo_update: UndoUpdate | None = None
+
+    def on_update_failed(self, undo_update: UndoUpdate) -> None:
+        """Register the undo of failed updates. It plans and accepts a revision, which only the API's actions can do."""
+        self._undo_update = undo_update
 
     async def start(self) -> None:
         """Schedule a first round for every cluster. In a large fleet, idle clusters let the agents reconnect first."""
@@ -276,6 +286,8 @@ class ClusterReconciler:
         self._pace_next_round(round_plan, result, asyncio.get_running_loop().time() - started_at)
         self._restore_inspector.start_if_needed(round_plan.state)
         self._wake_scheduler.schedule(name, _find_next_deadline(round_plan, result, times))
+        if result.failed_update and self._undo_update:
+            await self._undo_update(result.failed_update, round_plan.progress.steps)
         return not result.is_cluster_deleted
 
     async def _update_timers(self, round_plan: RoundPlan, running: Sequence[Operation]) -> _RoundTimes:

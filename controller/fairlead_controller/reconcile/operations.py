@@ -21,10 +21,13 @@ CONNECTIVITY_TIMEOUT_SECONDS = 25.0
 def advance_operation(operation: Operation, cluster: Cluster, done: bool, failure: str, now: float) -> Operation:
     """Return a cluster operation marked as superseded, failed or succeeded if a reconcile round has ended it.
 
-    An operation that continues is returned unchanged.
+    An operation that continues is returned unchanged. A failed update keeps running and gets only its `error`,
+    because it ends in the transaction that starts its undo.
     """
     if is_superseded(operation, cluster):
         return replace(operation, state=OperationState.SUPERSEDED, ended_at=now)
+    if failure and operation.undo:
+        return replace(operation, error=failure)
     if failure:
         return replace(operation, state=OperationState.FAILED, error=failure, ended_at=now)
     if done and operation.kind in (OperationKind.APPLY, OperationKind.REBOOT, OperationKind.ROTATE):

@@ -95,6 +95,11 @@ class RoundResult:
         return tuple(operation for operation in self.operations if operation.state is OperationState.RUNNING)
 
     @property
+    def failed_update(self) -> Operation | None:
+        """The update that needs an undo. Its error is not stored yet."""
+        return next((operation for operation in self.running if operation.undo and operation.error), None)
+
+    @property
     def needs_follow_up(self) -> bool:
         """Whether the round changed the cluster's state, so that the next round may find more to do."""
         return bool(self.touched or self.started_moves or self.removed or self.transition or self.has_rolled)

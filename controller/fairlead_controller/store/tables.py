@@ -266,6 +266,7 @@ class OperationRow(Row, table=True):
     principal: str = ""
     node: str = ""
     successor: str = ""
+    undo_json: str = "null"
 
 
 class MoveRow(Row, table=True):

@@ -7,12 +7,13 @@ import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import grpc
 
 from fairlead.agent.v1.volumes_pb2_grpc import add_VolumeRepositoryServiceServicer_to_server
+from fairlead_controller.api.actions.rollback.failed_update import undo_failed_update
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.interceptor import AccessInterceptor
 from fairlead_controller.api.server import add_invitation_service
@@ -229,6 +230,7 @@ async def run_fleet_server(
     controller = server or FleetServer()
     enrollment, fleet = _create_listeners(controller)
     extra(fleet, controller)
+    controller.reconciler.on_update_failed(partial(undo_failed_update, controller.deps))
     await controller.dispatch.start(controller.reconciler)
     await enrollment.start()
     await fleet.start()

@@ -39,6 +39,7 @@ class SimulatedEngine(FakeRuntime):
         self.on_start: Callable[[FakeContainer], None] = lambda container: None
         self.get_startup_error: Callable[[FakeContainer], str] = lambda container: ""
         self.full = self.unplugged = False
+        self.unstartable_image = ""
         self.created_at: dict[str, float] = {}
         self.foreign_ids = [self.add(FOREIGN_CONTAINER, {}), self.add(POD, POD_LABELS)]
 
@@ -114,7 +115,8 @@ class SimulatedEngine(FakeRuntime):
         self.stop_engine()
 
     def _run_container(self, container: FakeContainer) -> None:
-        if container.spec is not None and f"--v={FAILING_VERBOSITY}" in container.spec.args:
+        spec = container.spec
+        if spec is not None and (f"--v={FAILING_VERBOSITY}" in spec.args or spec.image == self.unstartable_image):
             container.program = UNSTARTABLE
         elif container.component == ETCD:
             reason = self.get_startup_error(container)

@@ -7,11 +7,11 @@ from contextlib import nullcontext
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 
-from fairlead.api.v1 import clusters_pb2, images_pb2
+from fairlead.api.v1 import clusters_pb2
 from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bundle.reader import open_bundle
@@ -322,25 +322,37 @@ def test_a_declined_outage_names_the_builds_that_remain(fleet, monkeypatch):
     assert int(fleet.cluster["revision"]) == 1
 
 
-def test_an_interrupted_rollout_says_that_it_is_not_undone(fleet, monkeypatch):
-    monkeypatch.setattr(OperationRun, "follow", Mock(side_effect=KeyboardInterrupt))
-    fleet.publish("runc", RUNC)
-    result = fleet.run("update", "-y")
-    assert (result.code, "automatically" in result.err, "rollout undo main --to 1" in result.err) == (130, True, True)
+def test_an_update_that_fails_after_ctrl_c_is_undone(fleet, monkeypatch):
+    before = fleet.images
+    fleet.publish("coredns", COREDNS)
+    fleet.broken = COREDNS
+    with monkeypatch.context() as patch:
+        patch.setattr(OperationRun, "follow", Mock(side_effect=KeyboardInterrupt))
+        result = fleet.run("update", "-y")
+    assert (result.code, "rollout undo main --to 1" in result.err) == (130, True)
+    fleet.beside.do(fleet.beside.server.event("rollout-undone"))
+    fleet.succeed("rollout", "status", "--wait")
+    assert (fleet.images, COREDNS in fleet.tags) == (before, False)
+    status = fleet.run("status").out
+    assert re.search("(?s)undone.*coredns.*update main --only", status), status
 
 
-@pytest.mark.parametrize("is_in_use", [False, True])
-def test_a_failed_patch_from_an_earlier_run_is_deleted_unless_a_cluster_runs_it(fleet, monkeypatch, is_in_use):
-    bundle = write_release_bundle(Path("earlier"), names=["coredns"], versions={"coredns": COREDNS})
-    fleet.succeed("bundle", "import", str(bundle))
-    if is_in_use:
-        [tag] = (tag for tag in fleet.tags.split() if COREDNS in tag)
-        running = [images_pb2.RunningImage(reference=f"{tag}-build.0123456789ab")]
-        monkeypatch.setattr("fairlead_cli.update.rollout.list_running_images", AsyncMock(return_value=running))
+def test_an_older_controller_is_requested_to_undo_a_failed_update(fleet, monkeypatch):
+    monkeypatch.setattr("fairlead_controller.api.services.clusters.read_automatic_undo", lambda *_: None)
+    before = fleet.images
     fleet.publish("coredns", COREDNS)
     fleet.broken = COREDNS
     fleet.run("update", "-y").expect_error("--only")
-    assert (fleet.builds, COREDNS in fleet.tags) == ([], is_in_use)
+    assert fleet.images == before
+
+
+def test_a_failed_patch_from_an_earlier_run_is_deleted(fleet):
+    bundle = write_release_bundle(Path("earlier"), names=["coredns"], versions={"coredns": COREDNS})
+    fleet.succeed("bundle", "import", str(bundle))
+    fleet.publish("coredns", COREDNS)
+    fleet.broken = COREDNS
+    fleet.run("update", "-y").expect_error("--only")
+    assert (fleet.builds, COREDNS in fleet.tags) == ([], False)
 
 
 def test_an_update_leaves_a_later_minor_version_to_apply(fleet, monkeypatch):

@@ -19,7 +19,7 @@ from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.fleet_state.tenant_members import revoke_former_members
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.model.operation import AutomaticUndo, Operation, OperationKind, OperationState
 from fairlead_controller.pki.cluster import ensure_cluster_pki
 from fairlead_controller.pki.key_rings import generate_version
 from fairlead_controller.plan.operations import lifecycle
@@ -65,10 +65,13 @@ class ChangeAcceptor:
         operation = repositories.operations.get_by_request(self.request_id) if self.request_id else None
         return AcceptedChange(operation) if operation and self.call.principal.can_access(operation.cluster) else None
 
-    def accept_revision(self, repositories: Repositories, plan: Plan) -> AcceptedChange:
+    def accept_revision(
+        self, repositories: Repositories, plan: Plan, undo: AutomaticUndo | None = None
+    ) -> AcceptedChange:
         """Store a plan's spec as the next revision, unless it is unchanged, and return the operation that applies it.
 
-        Raises `Refused` if another change was accepted after the plan was computed.
+        `undo` is stored with the operation of a new revision. Raises `Refused` if another change was accepted after the
+        plan was computed.
         """
         if previous_result := self.find_previous_result(repositories):
             return previous_result
@@ -99,7 +102,9 @@ class ChangeAcceptor:
         apply_encryption_setting(repositories, cluster.name, self.clock, is_new=plan.previous is None)
         message = f"Accepted revision {cluster.revision} of cluster {cluster.name} ({_format_move_count(plan)})."
         event = mutations.record_event(repositories, at, "revision-accepted", message, cluster.name)
-        accepted = self._start_operation(repositories, cluster.name, OperationKind.APPLY, cluster.revision, event)
+        accepted = self._start_operation(
+            repositories, cluster.name, OperationKind.APPLY, cluster.revision, event, undo=undo
+        )
         previous_tenants = plan.previous.spec.spec.tenants if plan.previous else {}
         return replace(accepted, deletes_tenants=not previous_tenants.keys() <= cluster.spec.spec.tenants.keys())
 
@@ -224,6 +229,7 @@ class ChangeAcceptor:
         node: str = "",
         successor: str = "",
         operation_id: str = "",
+        undo: AutomaticUndo | None = None,
     ) -> AcceptedChange:
         """Store a new operation, superseding the running operation for the same cluster and node."""
         superseded = [
@@ -242,6 +248,7 @@ class ChangeAcceptor:
             principal=event.principal,
             node=node,
             successor=successor,
+            undo=undo,
         )
         repositories.operations.add(operation)
         if self.skipped_checks_message:

@@ -1,22 +1,27 @@
-"""Builds the input of a plan that changes only a cluster's versions. The spec is that of the newest revision."""
+"""Builds the input and the undo of a change of only a cluster's versions. The spec is that of the newest revision."""
 
 from __future__ import annotations
 
 from functools import partial
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_controller.api.access import require_cluster_access
+from fairlead_controller.api.access import authorize_method, get_caller, require_cluster_access
 from fairlead_controller.api.actions.cluster_lookup import require_active_cluster
+from fairlead_controller.api.actions.planning import Plan
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name
+from fairlead_controller.model.operation import AutomaticUndo
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.operations.conflicts import Request
+from fairlead_controller.plan.operations.upgrade import compare_minor_versions
 from fairlead_controller.spec.source import SpecSource
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import Invalid
+from fairlead_wire.errors import Denied, Invalid
 from fairlead_wire.images.versions import validate_versions
 from fairlead_wire.kubernetes.spec_text import write_setting
 from fairlead_wire.protocol.facts import parse_version
+
+_DELETE_IMAGE = "/fairlead.api.v1.ImageService/DeleteFleetImage"
 
 
 async def read_update_source(deps: ApiDependencies, update: clusters_pb2.VersionUpdate) -> SpecSource:
@@ -24,6 +29,30 @@ async def read_update_source(deps: ApiDependencies, update: clusters_pb2.Version
     name = parse_resource_name(CLUSTERS, update.cluster, "update.cluster")
     require_cluster_access(name)
     return await deps.store.read(partial(_build_source, name, update))
+
+
+def read_automatic_undo(repositories: Repositories, plan: Plan) -> AutomaticUndo | None:
+    """Return how a plan is undone if it fails, or None if it is not an update within a minor version.
+
+    A minor upgrade has its own phases for a failure, and can be past its point of no return.
+    """
+    is_update = bool(plan.source.revision)
+    if not is_update or plan.previous is None or compare_minor_versions(plan.previous, plan.state.cluster):
+        return None
+    running = repositories.operations.get_running(plan.cluster)
+    # An unfinished update is not known to work, so the update that supersedes it returns to the same revision.
+    revision = running.undo.revision if running and running.undo else plan.base_revision
+    fleet = repositories.fleets.get()
+    imported = plan.source.rebuilt & catalog.get_cluster_release(plan.state.cluster).images.keys()
+    return AutomaticUndo(revision, fleet.generation if fleet else 0, tuple(sorted(imported)), _may_delete_images())
+
+
+def _may_delete_images() -> bool:
+    try:
+        authorize_method(_DELETE_IMAGE, get_caller())
+    except Denied:
+        return False
+    return True
 
 
 def _build_source(name: str, update: clusters_pb2.VersionUpdate, repositories: Repositories) -> SpecSource:

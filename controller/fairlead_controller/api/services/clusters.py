@@ -31,7 +31,7 @@ from fairlead_controller.api.actions.plan_impact import (
 from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.spec_sources import parse_next_revision, parse_source
 from fairlead_controller.api.actions.upgrade_review import UpgradeReview, review_upgrade
-from fairlead_controller.api.actions.version_update import read_update_source
+from fairlead_controller.api.actions.version_update import read_automatic_undo, read_update_source
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import paginate
 from fairlead_controller.api.resource_names import (
@@ -115,7 +115,9 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         self._deps.join_findings.record_skipped_checks(plan.cluster, skipped)
         final_acceptor = replace(acceptor, skipped_checks_message=preflight.describe_skipped_errors(findings, skipped))
         accepted = await mutations.commit_change(
-            self._deps, lambda repositories: final_acceptor.accept_revision(repositories, plan), self._notify
+            self._deps,
+            lambda stored: final_acceptor.accept_revision(stored, plan, read_automatic_undo(stored, plan)),
+            self._notify,
         )
         notes = (*plan.source.notes, *await back_up_ended_access(self._deps, accepted))
         response = await self._build_apply_response(accepted, findings, notes, impacts)

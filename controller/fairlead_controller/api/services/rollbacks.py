@@ -25,6 +25,8 @@ from fairlead_controller.api.actions.rotation.undo import undo_rotation
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, parse_resource_name
 from fairlead_controller.api.services.operations import load_operation_message
+from fairlead_controller.api.views.assessment import read_failed_update
+from fairlead_controller.model.operation import OperationState
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
@@ -51,9 +53,14 @@ class RollbackService(rollbacks_pb2_grpc.RollbackServiceServicer):
         if undone := await undo_rotation(deps, name, request, acceptor):
             message = await load_operation_message(deps, undone.operation) if undone.operation else None
             return rollbacks_pb2.UndoRolloutResponse(preview=undone.preview, operation=message)
-        target = await deps.store.read(
-            partial(read_target, name=name, number=request.revision, schemas=deps.get_option_schema)
-        )
+        number = request.revision
+        failed = await deps.store.read(partial(read_failed_update, name=name))
+        if failed and number in (0, failed.undo.revision):
+            number = failed.undo.revision  # After an automatic undo, the previous revision is the failed update.
+            is_undone = failed.latest.state in (OperationState.RUNNING, OperationState.SUCCEEDED)
+            if failed.undo.operation_id and is_undone and not (request.validate_only or request.pin):
+                return rollbacks_pb2.UndoRolloutResponse(operation=await load_operation_message(deps, failed.latest))
+        target = await deps.store.read(partial(read_target, name=name, number=number, schemas=deps.get_option_schema))
         plan = await compute_plan(deps, target.source, target.cluster, request.chart_hooks)
         number = target.cluster.revision
         _check_pin(request.pin, plan)

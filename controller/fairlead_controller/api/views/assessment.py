@@ -18,7 +18,7 @@ from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.disk_usage import ControllerBackupStatus
-from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.operation import FailedUpdate, Operation, OperationState, find_failed_update
 from fairlead_controller.plan.status.backup_concerns import select_available
 from fairlead_controller.plan.status.checks import run_checks
 from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts, HealthFacts
@@ -85,6 +85,7 @@ async def load_cluster_facts(deps: ApiDependencies, assessment: ClusterAssessmen
         ca_expiries=read_ca_expiries(state.pki),
         applications=deps.applications.get_status(state.cluster.name),
         reboot_window_event=window_event,
+        failed_update=await deps.store.read(partial(read_failed_update, name=state.cluster.name)),
         has_errors=bool(assessment.concerns),
         patch_check=settings.patch_check,
     )
@@ -134,6 +135,14 @@ def _read_lost_nodes(repositories: Repositories) -> dict[str, list[str]]:
             cluster = repositories.assignments.get(node.id).cluster
             by_cluster.setdefault(cluster if repositories.clusters.get(cluster) else "", []).append(node.name)
     return by_cluster
+
+
+def read_failed_update(repositories: Repositories, name: str) -> FailedUpdate | None:
+    """Return a cluster's failed update, unless a user has changed the cluster since."""
+    cluster = repositories.clusters.get(name)
+    if cluster is None or cluster.upgrade:
+        return None
+    return find_failed_update(repositories.operations.all(name), cluster.revision)
 
 
 def find_rolling_operation(repositories: Repositories, cluster: Cluster) -> Operation | None:

@@ -14,7 +14,7 @@ from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.fleet import TokenRecord
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.node import Claim, Node
-from fairlead_controller.model.operation import Operation, Step
+from fairlead_controller.model.operation import AutomaticUndo, Operation, Step
 from fairlead_controller.plan.addresses import is_public_address, parse_reported_address
 from fairlead_wire.protocol.usage import Usage
 
@@ -74,7 +74,13 @@ def build_operation_message(operation: Operation, steps: Iterable[Step] = ()) ->
         principal=operation.principal,
         node=operation.node,
         successor=operation.successor,
+        undo=_build_undo_message(operation.undo) if operation.undo else None,
     )
+
+
+def _build_undo_message(undo: AutomaticUndo) -> operations_pb2.AutomaticUndo:
+    operation = format_resource_name(OPERATIONS, undo.operation_id) if undo.operation_id else ""
+    return operations_pb2.AutomaticUndo(revision=undo.revision, operation=operation, refusal=undo.refusal)
 
 
 def build_step_message(step: Step) -> operations_pb2.Step:

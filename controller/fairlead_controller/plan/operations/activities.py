@@ -156,6 +156,7 @@ def _describe_change(operation: Operation) -> Activity:
         frozenset({Condition.APPLYING}),
         id=operation.id,
         cluster=operation.cluster,
+        checkpoint="reversible" if operation.undo else "",  # The newest backup must not undo a completed update.
     )
 
 

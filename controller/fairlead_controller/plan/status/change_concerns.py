@@ -12,7 +12,7 @@ from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.prefetch import advise_on_failed_pull, describe_prefetch_failures
 from fairlead_controller.plan.rollout.versions import describe_downgrade
 from fairlead_controller.plan.status.component_concerns import REAPPLY_REMEDY
-from fairlead_controller.plan.status.facts import HealthFacts
+from fairlead_controller.plan.status.facts import ClusterFacts, HealthFacts
 from fairlead_controller.plan.status.progress import compute_progress
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 
@@ -58,6 +58,31 @@ def check_latest_change(facts: HealthFacts) -> Iterator[Concern]:
             fix = f"Fix the cause, then run `fairlead {command}` again."
         reason = f"The latest change ({subject}) failed: {shorten_excerpt(latest_operation.error).rstrip('.')}."
         yield Concern((), CHANGE, reason, cure=fix, since=latest_operation.ended_at)
+
+
+def check_update(facts: ClusterFacts) -> Iterator[Concern]:
+    """Warn that an update has failed, and report the result of its automatic undo, until the next revision."""
+    failed = facts.failed_update
+    if failed is None:
+        return
+    name = facts.cluster.name
+    cause = f"{shorten_excerpt(failed.operation.error).rstrip('.')}."
+    remedy = f"Run `fairlead why {name}`, then `fairlead rollout undo {name} --to {failed.undo.revision}`."
+    if not failed.undo.operation_id:
+        outcome = "was not undone"
+        cause += f" {failed.undo.refusal}"
+    elif failed.latest.state is OperationState.FAILED:
+        outcome = "so did its undo"
+        cause += f" The undo failed: {shorten_excerpt(failed.latest.error).rstrip('.')}."
+    else:
+        outcome = "is being undone" if failed.latest.state is OperationState.RUNNING else "was undone"
+        remedy = (
+            f"Check that your spec file has `kubernetes: {facts.cluster.spec.spec.kubernetes}`. To update the other "
+            f"programs, run `fairlead update {name} --only NAME`."
+        )
+    reason = f"The update of cluster {name} (revision {failed.operation.revision}) failed, and {outcome}."
+    # Each subject is notified once.
+    yield Concern((), f"update-{failed.operation.revision}", reason, cause, remedy, failed.operation.ended_at)
 
 
 def check_downgrade(facts: HealthFacts) -> Iterator[Concern]:

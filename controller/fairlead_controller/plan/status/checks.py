@@ -250,6 +250,7 @@ CHECKS = (
     _warning("load-balancer-pending", ClusterFacts, application_concerns.check_load_balancers, _SUSPENDED),
     _warning("applications-unknown", ClusterFacts, application_concerns.check_summary, _SUSPENDED),
     _warning(ROLLOUT_PAUSED, ClusterFacts, rolling_status.check_pause, delay=24 * _HOUR),
+    _warning("update-failed", ClusterFacts, change_concerns.check_update, (_DELETING,), delay=_MINUTE),
     _warning(NODE_CORDONED, ClusterFacts, cordons.check_cordons, delay=24 * _HOUR),
     _warning(
         "single-control-plane",

@@ -18,7 +18,7 @@ from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.fleet_image import UncopiedImages
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.notifications import Destination, PatchCheck
-from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.operation import FailedUpdate, Operation, OperationState
 from fairlead_controller.model.pending_node import WaitingServer
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.model.security.credentials import Credential
@@ -83,6 +83,7 @@ class ClusterFacts(HealthFacts):
     has_errors: bool = False
     patch_check: PatchCheck | None = None
     reboot_window_event: Event | None = None
+    failed_update: FailedUpdate | None = None
 
 
 @dataclass(frozen=True)

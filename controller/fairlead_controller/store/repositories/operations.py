@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from pydantic import TypeAdapter
 from sqlmodel import and_, col, or_, select
 
-from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.model.operation import AutomaticUndo, Operation, OperationKind, OperationState
 from fairlead_controller.store.port import RECENT_OPERATIONS
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import NodeRow, OperationRow
 from fairlead_wire.util.storable_text import clean_text
+
+_UNDO: TypeAdapter[AutomaticUndo | None] = TypeAdapter(AutomaticUndo | None)
 
 
 class SqlOperations(Repository):
@@ -92,6 +95,7 @@ def _operation_to_row(operation: Operation) -> OperationRow:
         principal=operation.principal,
         node=operation.node,
         successor=operation.successor,
+        undo_json=_UNDO.dump_json(operation.undo).decode(),
     )
 
 
@@ -110,4 +114,5 @@ def _row_to_operation(row: OperationRow) -> Operation:
         row.principal,
         row.node,
         row.successor,
+        _UNDO.validate_json(row.undo_json),
     )

@@ -763,7 +763,8 @@ Global___ValidateClusterResponse: _TypeAlias = ValidateClusterResponse  # noqa: 
 @_typing.final
 class VersionUpdate(_message.Message):
     """A change of only the versions of a cluster. The cluster keeps the spec of its newest revision. Within a minor
-    version of Kubernetes, it also keeps its defaults and its other images.
+    version of Kubernetes, it also keeps its defaults and its other images, and the controller undoes the update if it
+    fails. See `Operation.undo`.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -802,7 +803,9 @@ class VersionUpdate(_message.Message):
 
     @_builtins.property
     def rebuilt_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The names of the images that keep their tag but get the fleet registry's current build, such as `kubelet`."""
+        """The names of the images that keep their tag but get the fleet registry's current build, such as `kubelet`. Also
+        list the new tags' images that you imported for this update. If the update fails, the controller deletes those tags.
+        """
 
     def __init__(
         self,

@@ -297,6 +297,36 @@ class RollingDetails(_message.Message):
 Global___RollingDetails: _TypeAlias = RollingDetails  # noqa: Y015
 
 @_typing.final
+class AutomaticUndo(_message.Message):
+    """The undo that the controller starts if an update fails. A failed update has either `operation` or `refusal`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REVISION_FIELD_NUMBER: _builtins.int
+    OPERATION_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
+    revision: _builtins.int
+    """The revision from before the update."""
+    operation: _builtins.str
+    """The resource name of the operation that applies a copy of `revision`. Empty unless the update has failed."""
+    refusal: _builtins.str
+    """The reason that the failed update is not undone. Otherwise empty."""
+    def __init__(
+        self,
+        *,
+        revision: _builtins.int = ...,
+        operation: _builtins.str = ...,
+        refusal: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation", "refusal", b"refusal", "revision", b"revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AutomaticUndo: _TypeAlias = AutomaticUndo  # noqa: Y015
+
+@_typing.final
 class Operation(_message.Message):
     """A long-running change to a cluster."""
 
@@ -317,6 +347,7 @@ class Operation(_message.Message):
     PHASES_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
     ROLLING_FIELD_NUMBER: _builtins.int
+    UNDO_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the operation, in the format `operations/ID`."""
     cluster: _builtins.str
@@ -363,6 +394,10 @@ class Operation(_message.Message):
     def rolling(self) -> Global___RollingDetails:
         """The details of a minor upgrade, its rollback, a reboot or a rotation. Set only while `phases` is not empty."""
 
+    @_builtins.property
+    def undo(self) -> Global___AutomaticUndo:
+        """Set for a `VersionUpdate` within a minor version of Kubernetes. Unset for controllers older than 0.6.0."""
+
     def __init__(
         self,
         *,
@@ -381,10 +416,11 @@ class Operation(_message.Message):
         phases: _abc.Iterable[Global___OperationPhase] | None = ...,
         restore: Global___RestoreDetails | None = ...,
         rolling: Global___RollingDetails | None = ...,
+        undo: Global___AutomaticUndo | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "end_time", b"end_time", "restore", b"restore", "rolling", b"rolling"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "end_time", b"end_time", "restore", b"restore", "rolling", b"rolling", "undo", b"undo"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "create_time", b"create_time", "end_time", b"end_time", "error", b"error", "kind", b"kind", "name", b"name", "node", b"node", "phases", b"phases", "principal", b"principal", "restore", b"restore", "revision", b"revision", "rolling", b"rolling", "state", b"state", "steps", b"steps", "successor", b"successor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "create_time", b"create_time", "end_time", b"end_time", "error", b"error", "kind", b"kind", "name", b"name", "node", b"node", "phases", b"phases", "principal", b"principal", "restore", b"restore", "revision", b"revision", "rolling", b"rolling", "state", b"state", "steps", b"steps", "successor", b"successor", "undo", b"undo"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -95,7 +95,7 @@ class UndoRolloutRequest(_message.Message):
     revision: _builtins.int
     """The revision to return to. 0 selects the revision from before an unfinished minor upgrade, or else the previous
     revision, skipping node replacements and Helm retries. During a rotation, only 0 is accepted, and undoes the
-    rotation.
+    rotation. After a failed update, 0 selects the revision from before that update, even if it is already undone.
     """
     validate_only: _builtins.bool
     """If true, returns a preview and changes nothing (dry run)."""
@@ -144,7 +144,7 @@ class UndoRolloutResponse(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def preview(self) -> Global___RollbackPreview:
-        """The changes. Unset if the request repeats an earlier `request_id`."""
+        """The changes. Unset if the request repeats an earlier `request_id`, or the automatic undo of an update."""
 
     @_builtins.property
     def operation(self) -> _operations_pb2.Operation:
