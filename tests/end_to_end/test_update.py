@@ -1,9 +1,12 @@
 """`fairlead update` under the soak test's workload and rules. Each test continues the previous one.
 
-The soak test cannot have these steps, because they start from a fleet that 0.4.0 has installed.
+The soak test cannot have these steps, because they start from a fleet that 0.4.0 has installed. With
+FAIRLEAD_FRESH_INSTALL=1, this checkout installs the fleet instead, which suits only the tests of broken patches.
 """
 
+import os
 import re
+import signal
 from contextlib import contextmanager
 
 import pytest
@@ -73,7 +76,20 @@ def soak(upstream, tmp_path_factory):
         start_tenant_pod(soak, "upgraded")
         soak.check_leaks()  # 0.4.0 has no leak guard, so the packets of its installation do not count.
 
-    with run_soak_lab(provide_both_versions, install_and_upgrade) as running:
+    def provide_this_version(home):
+        bundle = home / f"{CURRENT_VERSION}.tar"
+        create_bundle(product_cli.find_executable("fairlead"), bundle, CURRENT_VERSION, ["--no-compress"])
+        install_wheel(home, upstream[1])
+
+    def install_this_version(soak):
+        install_with_application(soak, CURRENT_VERSION)
+        trust_local_cas(soak.model.controller)
+
+    if os.environ.get("FAIRLEAD_FRESH_INSTALL"):
+        lab = run_soak_lab(provide_this_version, install_this_version)
+    else:
+        lab = run_soak_lab(provide_both_versions, install_and_upgrade)
+    with lab as running:
         # The stand-in's checksums differ in each run, and a kept lab has those of the first.
         [pins] = running.user.home.glob(f"venv/lib/*/site-packages/{PINS}")
         pins.write_bytes((upstream[1] / "proto" / PINS).read_bytes())
@@ -143,14 +159,38 @@ def assert_later_patches_run(soak):
     assert re.findall(r"traefik:v([\d.]+)", images) == [LATER_TRAEFIK] * len(soak.model.members)
 
 
-@pytest.mark.parametrize("program", ["traefik", "runc"])
-def test_broken_patch_fails_no_request(soak, patches, program):
+def test_broken_traefik_is_undone_after_the_cli_is_killed(soak, patches):
+    def show_cluster():
+        return soak.user.json(f"fairlead cluster show {CLUSTER}")
+
+    def kill_update(soak):
+        broken = add_patches(PINNED_TRAEFIK, 1)
+        patches.publish_traefik(broken, is_broken=True)
+        before = show_cluster()
+        command = patches.format_update(f"--only traefik --from upstream {OPTIONS} -o json", is_build=True)
+        with expect_only_containerd_replaced(soak, "fairlead-ingress"):
+            with forward_into(patches.server, soak.model.controller):
+                # The first lines of the rollout's progress include each node's step `pods`.
+                assert soak.user.interrupt(command, f"  {soak.model.controller}  pods  ") == -signal.SIGKILL
+            assert show_cluster()["revision"] == before["revision"] + 1
+            soak.wait_for("the undo has started", lambda: show_cluster()["revision"] > before["revision"] + 1)
+            soak.user.run(f"fairlead rollout status {CLUSTER} --wait")
+        after = show_cluster()
+        assert (after["revision"], after["images"]) == (before["revision"] + 2, before["images"])
+        with soak.open_client() as client:
+            assert not [item for item in client.images.list_fleet_images().images if item.reference.endswith(broken)]
+            assert "update-failed" in {item.code for item in client.fleet.list_concerns().concerns}
+        soak.wait_for("the notification has arrived", lambda: soak.inbox.has_warning("update-failed"))
+
+    check_step(soak, kill_update)
+
+
+def test_broken_runc_fails_no_request(soak, patches):
     def try_broken_patch(soak):
         patches.publish_runc(add_patches(PINNED_RUNC, 1), is_broken=True)
-        patches.publish_traefik(add_patches(PINNED_TRAEFIK, 1), is_broken=True)
         before = soak.user.json(f"fairlead cluster show {CLUSTER}")
         with expect_only_containerd_replaced(soak, "fairlead-ingress"):
-            build_and_update(soak, patches, [program], 1)
+            build_and_update(soak, patches, ["runc"], 1)
         after = soak.user.json(f"fairlead cluster show {CLUSTER}")
         assert (after["revision"], after["images"]) == (before["revision"] + 2, before["images"])
 

@@ -79,6 +79,13 @@ class Inbox:
         self._fault.is_awaited = True
         _wait_until(lambda: all(self._list_failures().values()))
 
+    def has_warning(self, code: str) -> bool:
+        """Return whether both receivers got a warning with this code during the step."""
+        return all(
+            any(item.label == "Warning" and code in item.body and item.time > self._since for item in list(messages))
+            for messages in self._messages.values()
+        )
+
     def wait_for_resolution(self) -> None:
         """Wait until each failure that was reported in this step is resolved. Most steps do not wait."""
 
