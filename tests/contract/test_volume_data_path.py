@@ -326,7 +326,8 @@ async def test_released_repository_is_restored_and_continued(bench, release, vol
         assert (directory / "rows").stat().st_uid == 999
 
         await bench.back_up(repository, volume, 15)
-        assert (await repository.verify(NODE, volume)).backups[1:] == record.backups
+        checked = tuple(replace(item, awaits_check=False) for item in record.backups)
+        assert (await repository.verify(NODE, volume)).backups[1:] == checked
 
 
 NAME = hashlib.sha256(b"original").hexdigest()

@@ -49,6 +49,8 @@ def assert_restores(release: FairleadRelease, directory: Path, url: str, endpoin
             await images.open()
             assert images.get_platform_images("fairlead/api-proxy:3.0")["linux/amd64"].digest == image.digest
             assert not images.find_missing_blobs(image.blobs)
+            for platforms in original.now(lambda repositories: repositories.image_records.all()).values():
+                assert not images.find_missing_blobs(platforms["linux/amd64"].blobs)
         finally:
             await asyncio.gather(restored.close(), original.close(), images.close())
 
