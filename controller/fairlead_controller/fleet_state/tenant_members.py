@@ -21,7 +21,7 @@ def has_tenant(repositories: Repositories, scope: TenantScope) -> bool:
 
 
 def revoke_former_members(repositories: Repositories, cluster: str, now: float) -> tuple[str, ...]:
-    """Revoke the members of a cluster's deleted tenants, and return their names.
+    """Revoke the members of a cluster's deleted tenants, mark them as former members, and return the revoked names.
 
     A single sign-on user is only logged out, because the user's groups may grant other access. The groups lose their
     roles in the deleted tenants.
@@ -37,13 +37,15 @@ def revoke_former_members(repositories: Repositories, cluster: str, now: float) 
             repositories.events.append(Event("sso-set", message), now)
     names = []
     for user in repositories.users.all():
-        has_access = user.get_state(now) in ("active", "invited")
-        if has_access and _has_deleted(repositories, cluster, user.clusters):
-            revoked = user.revoke(now)
-            repositories.users.put(replace(revoked, revoked_at=user.revoked_at) if is_sso_name(user.name) else revoked)
+        if user.is_former_member or not _has_deleted(repositories, cluster, user.clusters):
+            continue
+        former = replace(user, is_former_member=True)
+        if user.get_state(now) in ("active", "invited"):
+            former = former.revoke(now)
             message = f"Revoked the access of user {user.name}, because the user's tenant was deleted."
             repositories.events.append(Event("person-revoked", message), now)
             names.append(user.name)
+        repositories.users.put(replace(former, revoked_at=user.revoked_at) if is_sso_name(user.name) else former)
     if names:
         repositories.web_sessions.remove(item for item in repositories.web_sessions.all() if item.name in names)
     return tuple(names)

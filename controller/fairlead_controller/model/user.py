@@ -29,6 +29,7 @@ class User:
     `ends_at` is when the user's last certificate expires. `invitation` is the hash of an open invitation, or empty.
     `sso_identity` is the issuer and subject of the account that a single sign-on user's name is bound to.
     `certificates` is the result of `track_certificate`. It determines expiry warnings and a credential's creators.
+    `is_former_member` means that the user's tenant was deleted. A later tenant with that name cannot see the record.
     """
 
     name: str
@@ -43,6 +44,7 @@ class User:
     invitation_ends_at: float = 0.0
     sso_identity: str = ""
     certificates: tuple[HeldCertificate, ...] = ()
+    is_former_member: bool = False
 
     def get_state(self, now: float) -> str:
         """Return the user's status: "active", "invited", "revoked" or "ended"."""

@@ -83,6 +83,5 @@ def record_certificate_holder(
     if certificate:
         user = replace(user, certificates=track_certificate(user.certificates, certificate, now, is_seen))
     seen_at = now if is_seen else user.seen_at
-    repositories.users.put(
-        replace(user, epoch=principal.epoch, ends_at=max(expires_at, user.ends_at), seen_at=seen_at, revoked_at=0.0)
-    )
+    user = replace(user, epoch=principal.epoch, ends_at=max(expires_at, user.ends_at), seen_at=seen_at)
+    repositories.users.put(replace(user, revoked_at=0.0, is_former_member=False))

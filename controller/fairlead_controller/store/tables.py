@@ -354,6 +354,7 @@ class UserRow(Row, table=True):
     invitation_ends_at: float
     sso_identity: str = ""
     certificates_json: str = "[]"
+    is_former_member: bool = False
 
 
 class WebSessionRow(Row, table=True):

@@ -8,6 +8,7 @@ from cryptography import x509
 from fairlead.api.v1 import kubeconfigs_pb2, people_pb2
 from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
+from fairlead_controller.api.services import users
 from fairlead_controller.model.security.sso import GroupMapping, SsoSettings
 from fairlead_wire.errors import Exists, FairleadError
 from fairlead_wire.reasons import Reason
@@ -102,6 +103,33 @@ def test_new_tenant_does_not_inherit_the_members_of_a_deleted_one(fairlead, log_
         assert fairlead("apply", "-f", str(spec), "--yes").code == 0
         assert get_refusal(read_groups, "alice").reason == Reason.PERSON_REVOKED
     assert (log_in(pending, "carol"), read_groups("bob")) == (1, ["fairlead:tenant:blog:developers"])
+
+
+def test_new_tenants_admin_does_not_see_or_pay_for_the_previous_members(beside, fairlead, log_in, spec, monkeypatch):
+    def list_people(context):
+        people = call(context, "people.ListPeople", people_pb2.ListPeopleRequest()).people
+        return {person.name.removeprefix("people/"): person for person in people}
+
+    for name in ("carol", "dave"):
+        invite("alice", name, "tenant-developer")
+    revoke("alice", "dave")
+    original = spec.read_text()
+    for text in (original.replace("shop: {}, ", ""), original):
+        spec.write_text(text)
+        assert fairlead("apply", "-f", str(spec), "--yes").code == 0
+    assert log_in(invite("test", "erin", "tenant-admin"), "erin") == 0
+
+    assert list(list_people("erin")) == ["erin@shop.lab"]
+    assert list_people("test")["carol@shop.lab"].state == "revoked"
+    assert get_refusal(revoke, "erin", "carol").reason == Reason.PERSON_NOT_FOUND
+
+    monkeypatch.setattr(users, "MAX_MEMBERS", 2)
+    invitation = invite("erin", "alice", "tenant-read-only")
+    reused = list_people("erin")["alice@shop.lab"]
+    assert (reused.HasField("last_seen_time"), reused.HasField("revoke_time")) == (False, False)
+    assert log_in(invitation, "new-alice") == 0
+    assert get_refusal(read_groups, "alice").reason == Reason.PERSON_REVOKED
+    assert {get_refusal(invite, "erin", name, "tenant-admin").reason for name in ("carol", "unused")} == {"REFUSED"}
 
 
 def test_tenants_admin_cannot_become_a_colleague(log_in):

@@ -54,7 +54,7 @@ def can_manage(caller: Principal, user: User) -> bool:
     """Return whether an admin, or a tenant's admin, can see and revoke a user."""
     if caller.tenant is None:
         return True
-    is_member = user.role in TENANT_ROLES and user.clusters == caller.clusters
+    is_member = user.role in TENANT_ROLES and user.clusters == caller.clusters and not user.is_former_member
     return is_member and user.name.endswith(_format_suffix(caller.tenant))
 
 

@@ -363,13 +363,13 @@ def _read_grantee(repositories: Repositories, grantee: Principal, verb: str, now
     if (tenant := grantee.tenant) and not has_tenant(repositories, tenant):
         raise Missing(f"Tenant {tenant} not found.", "Add the tenant to spec.tenants and apply the spec.")
     stored = repositories.users.get(name)
-    if stored is None:
+    if stored is None or stored.is_former_member:
         if caller.tenant and sum(can_manage(caller, user) for user in repositories.users.all()) >= MAX_MEMBERS:
             raise Refused(
                 f"Tenant {caller.tenant} has reached its limit of {MAX_MEMBERS} user names, including former members.",
                 "Reuse the name of a former member, or ask a fleet admin to add the user.",
             )
-        return User(name)
+        return User(name, epoch=stored.epoch if stored else 0)  # The epoch keeps revoked certificates invalid.
     if not can_manage(caller, stored):
         raise Exists(f"The user name {name} is not available.", "Choose another name.")
     if stored.ends_at > now and (stored.role, stored.clusters) != (grantee.role, grantee.clusters):
