@@ -30,6 +30,7 @@ from fairlead_cli.kubernetes_access import AccessRequest
 from fairlead_cli.recovery_files import claim_daily_check, is_user_refusal
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import FairleadError, Invalid, Unreachable
+from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 from fairlead_wire.util.terminal_text import escape_controls
@@ -146,7 +147,8 @@ def _schedule_fallback(
 
 def _explain_failure(error: FairleadError, context: Context, access: AccessRequest, now: float) -> str:
     """Add the cluster and an alternative to an error, and return the text that the CLI prints for it."""
-    if isinstance(error, Unreachable) and now < lifetime(context.certificate).ends:
+    is_unreachable = isinstance(error, Unreachable) and error.reason != Reason.RATE_LIMITED
+    if is_unreachable and now < lifetime(context.certificate).ends:
         error.next_step += " For emergency access without the controller, use a static kubeconfig."
     error.message = f"Cannot get a credential for cluster {access.cluster}. {error.message}"
     return escape_controls(f"Error: {error.message}\n  → {error.next_step}\n")

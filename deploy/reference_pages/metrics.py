@@ -60,6 +60,7 @@ def render_metric_reference() -> str:
         *collect_credential_metrics((), 0),
         *controller_metrics.collect_availability_metrics(HighAvailabilityStatus(is_synchronous=True)),
         *controller_metrics.collect_loop_metrics(LoopLagMonitor()),
+        *controller_metrics.collect_limit_metrics({}),
     )
     alerts = (
         (f"`{rule['alert']}`", rule["labels"]["severity"], rule["for"], _format_summary(rule["annotations"]["summary"]))

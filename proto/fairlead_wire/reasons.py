@@ -148,6 +148,13 @@ class Reason(StrEnum):
     """The caller's role is limited to specific clusters, and the request needs access beyond them."""
     PERSON_REVOKED = auto()
     """The user's access has been revoked. Streams that the user had open also fail with this reason."""
+    RATE_LIMITED = auto()
+    """A tenant's member has exceeded a limit for the rate of calls or for open calls. The request had no effect.
+
+    The status code is `UNAVAILABLE`. Any request with this reason is safe to retry after a pause.
+    """
+    REQUEST_TOO_LARGE = auto()
+    """The request has too many list items, or it exceeds the size limit for a tenant's member."""
     SSO_NOT_CONFIGURED = auto()
     """The fleet has no OIDC provider."""
     SSO_PROVIDER_FAILED = auto()

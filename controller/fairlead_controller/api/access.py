@@ -307,7 +307,8 @@ class CallContext:
     """The caller and metadata of one API call by a user.
 
     `expires_at` is when the caller's certificate or session expires. `request_id` identifies the call in all logs.
-    `subject` describes the target of the call, once it is known.
+    `subject` describes the target of the call, once it is known. `request_bytes` is 0 for a stream of requests.
+    `is_live_page` marks the event stream of a dashboard page.
     """
 
     principal: Principal
@@ -317,6 +318,8 @@ class CallContext:
     expires_at: float
     subject: str = ""
     certificate: HeldCertificate | None = None
+    request_bytes: int = 0
+    is_live_page: bool = False
 
 
 current_call: ContextVar[CallContext] = ContextVar("visit")

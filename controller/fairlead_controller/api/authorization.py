@@ -1,29 +1,30 @@
-"""Authorization, auditing and revocation for every call by a user, over gRPC or from the dashboard."""
+"""Authorization, limits, auditing and revocation for every call by a user, over gRPC or from the dashboard."""
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
 import structlog
 
-from fairlead_controller.api import access
+from fairlead_controller.api import access, member_limits
 from fairlead_controller.api.access import AccessRule, CallContext, ClusterScope
+from fairlead_controller.api.member_limits import Member, MemberLimiter, identify_member
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.subjects import describe_subject, find_resource_cluster, list_resource_names, read_subject
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.fleet_state.tenant_members import has_tenant
-from fairlead_controller.grpc_server.values import check_request
+from fairlead_controller.grpc_server.values import MAX_REQUEST_ITEMS, check_request
 from fairlead_controller.model.security.credentials import track_certificate
 from fairlead_controller.model.user import User
 from fairlead_controller.pki.users import record_certificate_holder
 from fairlead_controller.store.port import Store
 from fairlead_controller.wiring.ports import Clock
-from fairlead_wire.errors import Denied, FairleadError, Unreachable
+from fairlead_wire.errors import Denied, FairleadError, Invalid, Unreachable
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.audit_chain import OUTCOME_ABANDONED, OUTCOME_DONE, OUTCOME_REQUESTED, AuditLine
 from fairlead_wire.security.sso import is_sso_name
@@ -35,7 +36,7 @@ _log = structlog.get_logger(__name__)
 FIRST_REQUEST_TIMEOUT_SECONDS = 0.5
 LAST_SEEN_INTERVAL_SECONDS = 3600.0
 MAX_AUDITED_DENIALS_PER_MINUTE = 100
-"""The limit is per user name. It prevents a revoked certificate from filling the disk."""
+"""The limit is per user name. It prevents a revoked certificate from filling the disk. Members have lower limits."""
 AUDIT_TOPIC = "audit"
 """The feed topic that announces new audit log entries."""
 
@@ -43,7 +44,7 @@ AUDIT_TOPIC = "audit"
 class Authorizer:
     """Authorizes and audits API calls by users, and cancels the calls of revoked users.
 
-    `call_counts` counts finished calls by method and outcome.
+    `call_counts` counts finished calls by method and outcome. `limiter` limits the calls of tenants' members.
     """
 
     def __init__(self, store: Store, feed: ChangeFeed, clock: Clock) -> None:
@@ -54,6 +55,7 @@ class Authorizer:
         self._denial_counts: Counter[str] = Counter()
         self._minute = 0
         self.call_counts: Counter[tuple[str, str]] = Counter()
+        self.limiter = MemberLimiter()
 
     @asynccontextmanager
     async def authorize_call(
@@ -63,18 +65,24 @@ class Authorizer:
 
         `read_request` returns the call's first request. `has_certificate` is false for dashboard sessions.
 
-        Raises `Denied`, even in the middle of the block if the user is revoked while it runs.
+        Raises `Denied`, even in the middle of the block if the user is revoked while it runs. For a member, raises
+        `Unreachable` or `Invalid` if the call exceeds a limit.
         """
         access.current_call.set(call)
         structlog.contextvars.bind_contextvars(request=call.request_id)
         outcome = OUTCOME_ABANDONED
         audited = False
+        member = identify_member(call.principal)
         try:
-            async with self._limit_lifetime(call):
+            async with self._limit_lifetime(call), AsyncExitStack() as limits:
                 try:
                     user = await self._check_user(call, has_certificate)
+                    is_credential = user is not None and bool(user.list_creators(self._clock.now()))
+                    # The limits follow the check for a revocation, so a revoked member uses none of the tenant's.
+                    if member := identify_member(call.principal, is_credential):
+                        await limits.enter_async_context(self.limiter.admit(member, call))
                     rule = access.authorize_method(call.method, call.principal)
-                    if not rule.allows_credentials and user is not None and user.list_creators(self._clock.now()):
+                    if is_credential and not rule.allows_credentials:
                         raise _build_credential_error(call)
                 except Denied:
                     await _read_denied_request(call, read_request)
@@ -87,10 +95,10 @@ class Authorizer:
             outcome = OUTCOME_DONE
         except Exception as error:
             outcome = error.reason if isinstance(error, FairleadError) else "INTERNAL"
-            # A denial by a node's policy applies to every caller, so it is not audited as an access violation.
-            is_violation = isinstance(error, Denied) and outcome != Reason.NODE_POLICY
-            if is_violation and not audited:
-                audited = self._should_audit_denial(call.principal.name)
+            if member and outcome == Reason.RATE_LIMITED:
+                self.limiter.count_refusal(member)
+            if _is_violation(error) and not audited:
+                audited = self._should_audit_refusal(call.principal.name, member)
             raise
         finally:
             self.call_counts[_get_method_name(call), outcome] += 1
@@ -104,6 +112,12 @@ class Authorizer:
         for timeout in timeouts:
             timeout.reschedule(0)
         return len(timeouts)
+
+    async def forget_deleted_tenants(self, cluster: str) -> None:
+        """Reset the limits of a cluster's deleted tenants."""
+        if known := [tenant for tenant in self.limiter.list_tenants() if tenant.cluster == cluster]:
+            deleted = await self._store.read(lambda stored: [item for item in known if not has_tenant(stored, item)])
+            self.limiter.forget_tenants(deleted)
 
     @asynccontextmanager
     async def _limit_lifetime(self, call: CallContext) -> AsyncIterator[None]:
@@ -163,8 +177,8 @@ class Authorizer:
         names = list_resource_names(subject)
         if not names:
             raise access.build_scope_error(call.principal, "the request does not name a cluster or node")
-        if any(map(describe_unstorable, names)):
-            check_request(subject)  # Reject the name before it is looked up.
+        if len(names) > MAX_REQUEST_ITEMS or any(map(describe_unstorable, names)):
+            check_request(subject)  # Reject the names before they are looked up.
         if tenant := call.principal.tenant:  # The handler limits the call to the tenant.
             if set(names) != {format_resource_name(CLUSTERS, tenant.cluster)}:
                 raise access.build_scope_error(call.principal, "the request names another cluster or resource")
@@ -203,13 +217,22 @@ class Authorizer:
         finally:
             self._feed.publish(AUDIT_TOPIC)
 
-    def _should_audit_denial(self, name: str) -> bool:
-        """Count a denied call, and return whether the user is still within the per-minute audit limit."""
+    def _should_audit_refusal(self, name: str, member: Member | None) -> bool:
+        """Count a refused call, and return whether the user is still within the limit for auditing such calls."""
+        if member:
+            return self.limiter.take_token(member, member_limits.AUDITED_REFUSALS)
         if (minute := int(self._clock.now() // 60)) != self._minute:
             self._minute = minute
             self._denial_counts = Counter()
         self._denial_counts[name] += 1
         return self._denial_counts[name] <= MAX_AUDITED_DENIALS_PER_MINUTE
+
+
+def _is_violation(error: Exception) -> bool:
+    """Return whether a caller has exceeded their permissions or limits. A node's policy applies to every caller."""
+    if isinstance(error, Denied):
+        return error.reason != Reason.NODE_POLICY
+    return isinstance(error, Unreachable) and error.reason == Reason.RATE_LIMITED
 
 
 def _is_record_outdated(user: User, call: CallContext, now: float) -> bool:
@@ -226,7 +249,7 @@ async def _read_denied_request(call: CallContext, read_request: Callable[[], Awa
     Reading it also lets a gRPC client finish writing the first frame of a stream. Otherwise the client would report the
     failed write instead of the denial.
     """
-    with suppress(TimeoutError):
+    with suppress(TimeoutError, Invalid):
         async with asyncio.timeout(FIRST_REQUEST_TIMEOUT_SECONDS):
             call.subject = describe_subject(read_subject(call.method, await read_request()))
 

@@ -17,6 +17,7 @@ from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.concurrency.background import create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.concurrency.loop_lag import LoopLagMonitor
+from fairlead_controller.concurrency.shared_runs import SharedRuns
 from fairlead_controller.image_recovery.holder_images import HolderImages
 from fairlead_controller.image_recovery.pushed_copies import PushedImageCopies
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
@@ -87,6 +88,8 @@ class ApiDependencies:
     get_disk_usage: Callable[[], Awaitable[ControllerDisk]] = get_empty_disk_usage
     parser_locks: dict[str, asyncio.Lock] = field(default_factory=dict)
     """By user name. Each user's specs are parsed one at a time, so that one user cannot occupy every thread."""
+    member_runs: SharedRuns = field(default_factory=SharedRuns)
+    """Work on a whole cluster that the calls of tenants' members share."""
     controller_backups: ControllerBackups | None = None
     get_availability: Callable[[], HighAvailabilityStatus] = HighAvailabilityStatus
     require_lease: Callable[[], None] | None = None

@@ -13,6 +13,7 @@ import grpc
 from fairlead_controller.api.access import CallContext, authorize_method
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.fleet_ca_guard import FleetCaGuard
+from fairlead_controller.api.member_limits import check_request_size
 from fairlead_controller.api.views.endpoints import announce_endpoints
 from fairlead_controller.grpc_server.caller import (
     get_peer_address,
@@ -20,6 +21,8 @@ from fairlead_controller.grpc_server.caller import (
     require_enrolled_node,
 )
 from fairlead_controller.grpc_server.handlers import GuardedCall, wrap_with_guard
+from fairlead_controller.grpc_server.request_decoder import RequestDecoder
+from fairlead_controller.grpc_server.values import AGENT_METHOD_PREFIX
 from fairlead_controller.pki.users import describe_certificate
 from fairlead_wire.errors import Unidentified
 from fairlead_wire.security.identity import Principal, Role, parse_principal
@@ -39,10 +42,11 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
         handler = await continuation(details)
         if handler is None:  # an unknown method
             return None
-        return wrap_with_guard(handler, partial(self._authorize, details.method))
+        decoder = RequestDecoder(handler)
+        return decoder.attach(wrap_with_guard(handler, partial(self._authorize, details.method, decoder)))
 
     @asynccontextmanager
-    async def _authorize(self, method: str, call: GuardedCall) -> AsyncIterator[None]:
+    async def _authorize(self, method: str, decoder: RequestDecoder, call: GuardedCall) -> AsyncIterator[None]:
         """Run the block as an authorized call of a user or an agent. Raises `Unidentified` or `Denied`."""
         certificate = get_peer_certificate(call.context)
         if certificate is None or (caller := parse_principal(certificate)) is None:
@@ -54,8 +58,13 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
         async with self._ca_guard.require_trusted(certificate):
             if caller.role is Role.AGENT:
                 await self._authorize_agent(method, caller)
+                decoder.decode_unary(call)
                 yield
                 return
+            if caller.tenant:
+                decoder.check_size = check_request_size
+            if method.startswith(AGENT_METHOD_PREFIX):  # The call is denied, and decoding would visit every value.
+                decoder.deserialize = lambda content: None
             validity = describe_certificate(caller, certificate)
             call_context = CallContext(
                 caller,
@@ -64,8 +73,10 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
                 self._choose_request_id(call),
                 validity.expires_at,
                 certificate=validity,
+                request_bytes=decoder.count_bytes(call),
             )
-            async with self._deps.authorizer.authorize_call(call_context, call.peek_request):
+            async with self._deps.authorizer.authorize_call(call_context, partial(decoder.peek_request, call)):
+                decoder.decode_unary(call)
                 await self._ca_guard.track_user(caller.name, certificate, call.context)
                 yield
                 endpoints = self._deps.endpoints  # the call may have changed them

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -62,24 +63,24 @@ def describe_subject(subject: Any) -> str:
         for field in ("container", "registry", "access", "update")
         if hasattr(message := getattr(subject, field, None), "DESCRIPTOR")
     ]
-    details = (
-        f"{field}={','.join(values)}" for field in _AUDITED_FIELDS if (values := _list_field_values(subject, field))
-    )
+    list_first = partial(_list_field_values, subject, limit=MAX_SUBJECT_LENGTH)
+    names = (name for field in _NAME_FIELDS for name in list_first(field))
+    details = (f"{field}={','.join(values)}" for field in _AUDITED_FIELDS if (values := list_first(field)))
     text = ""
-    for part in (*list_resource_names(subject), *details, *map(describe_subject, nested)):
+    for part in (*names, *details, *map(describe_subject, nested)):
         if len(text) > MAX_SUBJECT_LENGTH:
             break
         text += f"{hide_credentials(part[:_MAX_SEARCHED_LENGTH])} "
-    text = text.removesuffix(" ")[:MAX_SUBJECT_LENGTH]
+    text = text.removesuffix(" ").encode(errors="replace")[:MAX_SUBJECT_LENGTH].decode(errors="ignore")
     return "".join(character if character.isprintable() else "?" for character in text)
 
 
-def _list_field_values(subject: Any, field: str) -> list[str]:
+def _list_field_values(subject: Any, field: str, limit: int | None = None) -> list[str]:
     """Return the values of a scalar or repeated field as strings. An unset or message field has none."""
     value = getattr(subject, field, None)
     if not value or hasattr(value, "DESCRIPTOR"):
         return []
-    return [str(value)] if isinstance(value, str | int) else list(value)
+    return [str(value)] if isinstance(value, str | int) else list(value[:limit])
 
 
 def find_resource_cluster(repositories: Repositories, resource: str) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Any
 
 import grpc
@@ -18,6 +18,7 @@ from google.protobuf.message import Message
 
 from fairlead_controller.grpc_server.handlers import GuardedCall, wrap_with_guard
 from fairlead_wire.errors import Invalid, Problem
+from fairlead_wire.reasons import Reason
 from fairlead_wire.util.storable_text import MAX_KEY_BYTES, clean_key, clean_text, describe_unstorable
 
 LONG_TEXT_FIELDS = frozenset(
@@ -28,9 +29,11 @@ MAX_AGENT_INTEGER = 2**62
 """A number from an agent, such as a revision, must still fit in 64 bits after it is incremented."""
 MAX_AGENT_TIME_MS = 2**37 * 1000
 """A later time, after the year 6000, is not plausible and could overflow a date."""
+MAX_REQUEST_ITEMS = 20_000
+"""The limit for all lists and maps of a user's request together. Checking more would block the event loop."""
+AGENT_METHOD_PREFIX = "/fairlead.agent."
 _MAX_PROBLEMS = 10
 _MAX_SHOWN_KEY_LENGTH = 80
-_AGENT_METHOD_PREFIX = "/fairlead.agent."
 
 
 class ValueInterceptor(grpc.aio.ServerInterceptor):
@@ -41,14 +44,20 @@ class ValueInterceptor(grpc.aio.ServerInterceptor):
         handler = await continuation(details)
         if handler is None or (deserialize := handler.request_deserializer) is None:
             return handler
-        if not details.method.startswith(_AGENT_METHOD_PREFIX):
+        if not details.method.startswith(AGENT_METHOD_PREFIX):
             return wrap_with_guard(handler, _check_call)
         # A session reads its messages from the context, so only the deserializer sees all of them.
         return handler._replace(request_deserializer=lambda content: clean_message(deserialize(content)))
 
 
 def check_request(request: Message) -> None:
-    """Raise `Invalid` with the name of each field that has a value that a database cannot store."""
+    """Raise `Invalid` if a request has too many items, or values that a database cannot store."""
+    if any(total > MAX_REQUEST_ITEMS for total in accumulate(_iter_list_lengths(request))):
+        raise Invalid(
+            f"The request has more than {MAX_REQUEST_ITEMS} list items.",
+            "Split it into smaller requests.",
+            reason=Reason.REQUEST_TOO_LARGE,
+        )
     if problems := list(islice(_find_problems(request, ""), _MAX_PROBLEMS)):
         raise Invalid(
             f"The request has an invalid value in {problems[0].where}.", "Correct the value and try again.", problems
@@ -92,6 +101,17 @@ async def _check_stream(requests: AsyncIterable[Message]) -> AsyncIterator[Messa
     async for request in requests:
         check_request(request)
         yield request
+
+
+def _iter_list_lengths(message: Message) -> Iterator[int]:
+    """Yield the length of each list and map in a message, at any depth, before visiting its items."""
+    for field, content in message.ListFields():
+        if field.is_repeated:
+            yield len(content)
+        if field.message_type is not None:
+            for _, value in _list_values(field, content, ""):
+                if isinstance(value, Message):
+                    yield from _iter_list_lengths(value)
 
 
 def _find_problems(message: Message, prefix: str) -> Iterator[Problem]:

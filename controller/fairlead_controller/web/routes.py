@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from urllib.parse import parse_qsl
@@ -31,8 +32,8 @@ from fairlead_controller.web.pages import MEMBER_PAGE, PATHS, PageRequest, Pages
 from fairlead_controller.web.security import SecurityMiddleware
 from fairlead_controller.web.sign_in import SessionAuthenticator, get_client_address
 from fairlead_controller.web.sso import START_PATH, SsoSignIn
-from fairlead_controller.web.stream_limits import StreamLimiter, TooManyStreams
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Unidentified, Unreachable
+from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import Principal, Role
 
 MAX_FORM_BYTES = 1024
@@ -50,7 +51,6 @@ class Routes:
         self._pages = pages
         self._authenticator = authenticator
         self._closing = closing
-        self._streams = StreamLimiter()
         # A tunnel has no fixed URL that a provider could redirect to, and its user is already logged in.
         self._sso = SsoSignIn(deps, authenticator) if authenticator.is_https else None
 
@@ -96,15 +96,14 @@ class Routes:
             await stream.start()
             try:
                 call, view = await self._authenticate_page_request(name, request)
-                with self._streams.admit(call.principal.tenant):
-                    await self._send_updates(call, view, request, stream)
-            except TooManyStreams:
-                await stream.send_event("busy")
+                await self._send_updates(replace(call, is_live_page=True), view, request, stream)
             except (Unidentified, Denied, Missing):
                 # Browsers hide the status. Reloading the page shows the error.
                 await stream.send_event("over")
-            except FairleadError:
-                pass  # The browser shows that it is disconnected, and reconnects.
+            except FairleadError as error:
+                # After any other error, the browser shows that it is disconnected, and reconnects.
+                if error.reason == Reason.RATE_LIMITED:
+                    await stream.send_event("busy")
             await stream.close()
 
         return respond

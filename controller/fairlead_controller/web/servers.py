@@ -13,12 +13,12 @@ import uvicorn
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.member_limits import MAX_DASHBOARD_CONNECTIONS
 from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.model.user import SessionKind
 from fairlead_controller.web.pages import Pages
 from fairlead_controller.web.routes import Routes
 from fairlead_controller.web.sign_in import SessionAuthenticator
-from fairlead_controller.web.stream_limits import MAX_CONNECTIONS
 
 
 class _EmbeddedServer(uvicorn.Server):
@@ -68,7 +68,7 @@ class DashboardServers:
             access_log=False,
             server_header=False,
             proxy_headers=False,
-            limit_concurrency=MAX_CONNECTIONS,
+            limit_concurrency=MAX_DASHBOARD_CONNECTIONS,
             timeout_graceful_shutdown=1,
         )
         config.load()

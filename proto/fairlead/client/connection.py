@@ -19,6 +19,7 @@ from fairlead.client.failover import LeaderChannels
 from fairlead.client.failures import NoController, SlowController, meaning, slow_controller
 from fairlead.client.numbered import NumberedChannel
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
+from fairlead_wire.reasons import Reason
 from fairlead_wire.security.channels import REISSUE_METADATA, WAIT_METADATA
 from fairlead_wire.security.failover import check_health
 from fairlead_wire.util.backoff import generate_delays
@@ -139,12 +140,15 @@ class Connection:
         *,
         is_repeatable: bool = False,
     ) -> T:
-        """Send a unary request once and return its response.
+        """Send a unary request and return its response. It is repeated only if it has had no effect.
 
         Raises `FairleadError`, which is `Unreachable` if the controller does not respond. If `is_repeatable` is set,
         the call fails with `NoController` as soon as another controller has taken over.
         """
         deadline = time.monotonic() + min(timeout, TAKEOVER_SECONDS)
+        limit_deadline = time.monotonic() + min(timeout, self._patience)
+        retry_delays = _generate_retry_delays()
+        on_limited = self.on_wait
         while True:
             try:
                 return await self._send(method, request, timeout, is_repeatable)
@@ -152,7 +156,15 @@ class Connection:
                 # A load balancer has no backend while a standby takes over.
                 if failure.sent or not failure.was_dropped or time.monotonic() >= deadline:
                     raise
-            await asyncio.sleep(RETRY_SECONDS)
+                pause = RETRY_SECONDS
+            except Unreachable as failure:
+                pause = next(retry_delays)
+                if failure.reason != Reason.RATE_LIMITED or time.monotonic() + pause >= limit_deadline:
+                    raise
+                if on_limited:
+                    on_limited(f"{failure.message} Retrying.")
+                    on_limited = None
+            await asyncio.sleep(pause)
 
     async def _send(self, method: Callable[..., Awaitable[T]], request: Any, timeout: float, is_repeatable: bool) -> T:
         await self._leader.ensure_leader(timeout)

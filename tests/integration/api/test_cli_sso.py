@@ -16,6 +16,7 @@ import pytest
 from fairlead import Client
 from fairlead.api.v1 import sso_pb2, sso_pb2_grpc
 from fairlead_cli import contexts
+from fairlead_controller.api import member_limits
 from fairlead_controller.api.actions.sso import logins
 from fairlead_controller.store.tables import SsoSettingsRow
 from fairlead_controller.web.certificate import WebCertificate
@@ -453,3 +454,12 @@ def test_a_group_gets_a_role_only_in_an_existing_tenant(fairlead, issuer, config
     assert fairlead("login", address, "--name", "ben", "--port", "0", "--tenant", "shop").code == 0
     assert [tenant["name"] for tenant in json.loads(fairlead("tenant", "ls", "-o", "json").out)] == ["shop"]
     assert fairlead("node", "ls").code == 1
+
+
+def test_a_members_logins_cannot_fill_the_audit_log(fairlead, configure, log_in, cluster, spec, monkeypatch):
+    monkeypatch.setattr(member_limits, "LOGINS", member_limits.Rate("logins", 1e-6, 2))
+    spec.write_text(f"{spec.read_text()}  tenants: {{shop: {{}}}}\n")
+    assert fairlead("apply", "-f", str(spec)).code == 0
+    assert configure("--group", "dev=tenant-developer:lab/shop").code == 0
+    succeeded = [log_in("--tenant", "shop", name=name).code == 0 for name in ("one", "two", "three")]
+    assert (succeeded, len(list_logins(fairlead))) == ([True, True, False], 2)

@@ -18,11 +18,11 @@ from fairlead.api.v1 import tenants_pb2
 from fairlead_cli import contexts
 from fairlead_cli.commands import status
 from fairlead_cli.render.tenants import format_usage_csv, list_usage_records
+from fairlead_controller.api import member_limits
 from fairlead_controller.api.services.sso import DASHBOARD_CALLBACK_PATH
 from fairlead_controller.model.tenant_usage import DAY_SECONDS, Month
 from fairlead_controller.model.user import SessionKind
 from fairlead_controller.process.tenant_usage_recorder import record_tenant_usage
-from fairlead_controller.web import stream_limits
 from fairlead_controller.web.pages import MEMBER_PAGE, Pages
 from fairlead_controller.web.routes import Routes
 from fairlead_controller.web.sign_in import SessionAuthenticator
@@ -33,7 +33,7 @@ from fairlead_testing.applications.objects import HOST, build_ingress, build_nod
 from fairlead_testing.applications.pods import build_pod, build_unscheduled_pod, crashing, mark_unready
 from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
 from fairlead_testing.controller.cluster_client import SPEC
-from fairlead_wire.security.identity import TENANT_ROLES, Role, TenantScope
+from fairlead_wire.security.identity import TENANT_ROLES, Role
 
 SHOP = "    shop: {cpu: 4, domains: [example.com], namespaces: {staging: {}}}\n"
 NEIGHBOR = "    shop-rival: {}\n"
@@ -328,8 +328,7 @@ async def test_no_dashboard_route_shows_a_member_more_than_the_tenants_own_page(
 
 
 async def test_a_tenant_cannot_use_up_the_dashboards_streams(lab, monkeypatch):
-    monkeypatch.setattr(stream_limits, "MAX_TENANT_STREAMS", 2)
-    monkeypatch.setattr(stream_limits, "MAX_MEMBER_STREAMS", 3)
+    monkeypatch.setattr(member_limits, "LIVE_PAGES", replace(member_limits.LIVE_PAGES, per_member=2, total=3))
     lab.add_context("neighbor", Role.TENANT_ADMIN, "lab/shop-rival")
     async with AsyncExitStack() as stack:
         links = [await stack.enter_async_context(run_web_command(name)) for name in ("member", "neighbor", "test")]
@@ -342,13 +341,6 @@ async def test_a_tenant_cannot_use_up_the_dashboards_streams(lab, monkeypatch):
         assert [is_admitted(neighbor) for _ in range(2)] == [True, False]
         assert [is_admitted(admin) for _ in range(3)] == [True] * 3
         assert member.get("/tenants")[0] == 200
-
-
-def test_a_closed_stream_no_longer_counts():
-    limiter = stream_limits.StreamLimiter()
-    for _ in range(stream_limits.MAX_TENANT_STREAMS + 1):
-        with pytest.raises(ConnectionError), limiter.admit(TenantScope("lab", "shop")):
-            raise ConnectionError
 
 
 @pytest.mark.browser

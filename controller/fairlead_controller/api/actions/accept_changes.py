@@ -264,6 +264,7 @@ async def notify_accepted(deps: ApiDependencies, accepted: AcceptedChange) -> No
     for name in accepted.revoked_users:
         deps.authorizer.cancel_calls(name)
     deps.reconciler.wake(accepted.operation.cluster, accepted.operation.cause_id)
+    await deps.authorizer.forget_deleted_tenants(accepted.operation.cluster)
 
 
 async def back_up_ended_access(deps: ApiDependencies, accepted: AcceptedChange) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from fairlead.agent.v1 import images_pb2 as agent_pb2
 from fairlead.agent.v1 import session_pb2
@@ -22,7 +23,8 @@ SYNC_TIMEOUT_SECONDS = 30.0
 async def verify_image(deps: ApiDependencies, reference: str, cluster: str = "") -> images_pb2.VerifyFleetImageResponse:
     """Wait for the holders and then for the nodes of one or all clusters, and return the failures. Raises `Missing`.
 
-    The first push starts the holders' seeds. The sources that nodes confirm afterward therefore list those seeds.
+    The first push starts the holders' seeds. The sources that nodes confirm afterward therefore list those seeds. Only
+    members specify `cluster`, and their concurrent calls share one request to each node.
     """
     images = deps.images.get_platform_images(reference)
     if not images:
@@ -32,18 +34,26 @@ async def verify_image(deps: ApiDependencies, reference: str, cluster: str = "")
             reason=Reason.IMAGE_NOT_FOUND,
         )
     copies = await _copy_to_holders(deps, list_pushed_images({reference: images}))
+    sync_nodes = partial(_sync_nodes, deps, cluster)
+    unconfirmed, platforms = await (deps.member_runs.run(("images", cluster), sync_nodes) if cluster else sync_nodes())
+    return images_pb2.VerifyFleetImageResponse(
+        unconfirmed_nodes=_list_failures(unconfirmed),
+        copy_nodes=sorted(name for name, failure in copies.items() if not failure),
+        failed_copies=_list_failures(copies),
+        node_platforms=platforms,
+    )
+
+
+async def _sync_nodes(deps: ApiDependencies, cluster: str) -> tuple[Mapping[str, str], Sequence[str]]:
+    """Update the image sources in one or all clusters. Return the failures by node name, and the nodes' platforms."""
     enrolled, claims = await deps.store.read(lambda repositories: (repositories.nodes.all(), repositories.claims.all()))
     nodes = [node for node in enrolled if not node.revoked]
     member_ids = {claim.node_id for claim in claims if cluster in ("", claim.cluster)}
     members = [node for node in nodes if node.id in member_ids]
     connected = deps.sessions.get_connected_ids()
     failures = await asyncio.gather(*(_sync_sources(deps, node, node.id in connected) for node in members))
-    return images_pb2.VerifyFleetImageResponse(
-        unconfirmed_nodes=_list_failures({node.name: text for node, text in zip(members, failures, strict=True)}),
-        copy_nodes=sorted(name for name, failure in copies.items() if not failure),
-        failed_copies=_list_failures(copies),
-        node_platforms=sorted({node.platform for node in (members if cluster else nodes)}),
-    )
+    platforms = sorted({node.platform for node in (members if cluster else nodes)})
+    return {node.name: text for node, text in zip(members, failures, strict=True)}, platforms
 
 
 def hide_nodes(response: images_pb2.VerifyFleetImageResponse) -> images_pb2.VerifyFleetImageResponse:

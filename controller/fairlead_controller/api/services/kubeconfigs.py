@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 from fairlead.api.v1 import kubeconfigs_pb2 as pb
 from fairlead.api.v1 import kubeconfigs_pb2_grpc
+from fairlead_controller.api import member_limits
 from fairlead_controller.api.access import current_call, get_caller
 from fairlead_controller.api.actions import kubeconfigs
 from fairlead_controller.api.actions.kubernetes_identity import KubernetesIdentity, choose_identity
@@ -24,6 +26,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.pki.csr import extract_public_key
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
+from fairlead_wire.util.cancellation import run_shielded
 
 REFRESH_SECONDS, ROLLING_REFRESH_SECONDS = 60, 10
 """How long clients reuse a credential. The shorter time applies during a rolling operation, such as a CA rotation."""
@@ -37,6 +40,7 @@ class KubeconfigService(kubeconfigs_pb2_grpc.KubeconfigServiceServicer):
         self._deps = deps
         self._audit_interval = 0
         self._audited: set[tuple[object, ...]] = set()
+        self._audit_lock = asyncio.Lock()
 
     async def IssueCredential(self, request: pb.IssueCredentialRequest, context: Any) -> pb.IssueCredentialResponse:
         """Sign a short-lived client certificate, if the caller's role and the cluster's spec allow the access."""
@@ -53,7 +57,7 @@ class KubeconfigService(kubeconfigs_pb2_grpc.KubeconfigServiceServicer):
         )
         if endpoints:
             kubeconfigs.add_endpoints(credential, endpoints)
-        await self._audit_once(cluster.name, identity, stamp.now)
+        await run_shielded(self._audit_once(cluster.name, identity, stamp.now))
         is_rolling = cluster.rolling is not None
         return pb.IssueCredentialResponse(
             credential=credential, refresh_seconds=ROLLING_REFRESH_SECONDS if is_rolling else REFRESH_SECONDS
@@ -93,14 +97,25 @@ class KubeconfigService(kubeconfigs_pb2_grpc.KubeconfigServiceServicer):
         """Audit the first credential of each hour for a caller, cluster and identity.
 
         kubectl requests a credential every minute while it is in use. The call fails if the entry cannot be written.
+        A member who uses too many IP addresses gets one more entry for all further addresses.
         """
         if (interval := int(now // AUDIT_INTERVAL_SECONDS)) != self._audit_interval:
             self._audit_interval = interval
             self._audited = set()
         call = current_call.get()
         key = (call.principal, call.address, cluster, identity)
-        if key in self._audited:
-            return
+        member = member_limits.identify_member(call.principal)
+        is_new = key not in self._audited
+        if member and is_new and not self._deps.authorizer.limiter.take_token(member, member_limits.AUDITED_ADDRESSES):
+            key = (call.principal, "", cluster, identity)
+        if key not in self._audited:
+            async with self._audit_lock:  # Parallel calls must not each write an entry.
+                if key not in self._audited:
+                    await self._write_audit_entry(cluster, identity, now)
+                    self._audited.add(key)
+
+    async def _write_audit_entry(self, cluster: str, identity: KubernetesIdentity, now: float) -> None:
+        call = current_call.get()
         groups = f" groups={','.join(identity.groups)}" if identity.groups else ""
         line = AuditLine(
             principal=call.principal.name,
@@ -112,7 +127,6 @@ class KubeconfigService(kubeconfigs_pb2_grpc.KubeconfigServiceServicer):
             outcome=OUTCOME_DONE,
         )
         await self._deps.store.write(lambda repositories: repositories.audit.append(line, now))
-        self._audited.add(key)
         self._deps.feed.publish(AUDIT_TOPIC)
 
 

@@ -4,6 +4,8 @@ Unsupported claims have their own list, because scripts pass the entries of `vol
 
 A tenant's member works on an inventory that has only the tenant's part, so other claims appear not to exist. Each
 method that members can call runs in `_open_tenant`, which also rewrites its errors.
+
+Listings cover the whole cluster. Members therefore share them, or take turns if they need their own for a plan.
 """
 
 from __future__ import annotations
@@ -14,7 +16,9 @@ import re
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any, Protocol
+from weakref import WeakValueDictionary
 
 import structlog
 
@@ -48,6 +52,7 @@ from fairlead_controller.volumes.tenant_limits import check_backup_fits, check_b
 from fairlead_controller.volumes.tenant_scope import TenantVolumes
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
+from fairlead_wire.util.cancellation import run_shielded
 
 PROGRESS_SECONDS = 1.0
 _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -66,6 +71,7 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
 
     def __init__(self, deps: ApiDependencies) -> None:
         self._deps, self._manager = deps, deps.volumes
+        self._planning_locks: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
 
     async def ListVolumes(
         self, request: volumes_pb2.ListVolumesRequest, context: Any
@@ -76,7 +82,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         async with self._open_tenant(cluster) as tenant:
             is_cached = request.cached and tenant is None
             if not (is_cached or request.page_token):
-                await self._manager.refresh(cluster)
+                refresh = partial(self._manager.refresh, cluster)
+                await (self._deps.member_runs.run(("volumes", cluster), refresh) if tenant else refresh())
             inventory = await self._get_inventory(cluster, tenant)
             messages = await self._open_messages()
         claims = _list_known_claims(inventory)
@@ -347,7 +354,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             yield None
             return
         try:
-            yield await self._manager.open_tenant(cluster, scope.name)
+            open_tenant = partial(self._manager.open_tenant, cluster, scope.name)
+            yield await self._deps.member_runs.run(("namespaces", cluster, scope.name), open_tenant)
         except FairleadError as error:
             rewritten = rewrite_error(error)
             if rewritten is not error:
@@ -361,8 +369,11 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
     async def _open_planner(
         self, cluster: str, tenant: TenantVolumes | None, needs_bucket: bool = True
     ) -> VolumePlanner:
-        planner = await self._manager.open_planner(cluster, needs_bucket)
-        return tenant.limit_planner(planner) if tenant else planner
+        if tenant is None:
+            return await self._manager.open_planner(cluster, needs_bucket)
+        # The role is part of the key, so that the tenant's admins do not wait behind its developers.
+        async with self._planning_locks.setdefault((cluster, tenant.name, get_caller().role), asyncio.Lock()):
+            return tenant.limit_planner(await run_shielded(self._manager.open_planner(cluster, needs_bucket)))
 
     async def _start(
         self,

@@ -117,7 +117,7 @@ class WebService(web_pb2_grpc.WebServiceServicer):
                     yield pb.OpenWebRelayResponse(data=data)
         finally:
             sender.cancel()
-            writer.close()
+            writer.transport.abort()  # `close` would keep the connection until the dashboard reads all data.
             await asyncio.gather(sender, return_exceptions=True)
 
     async def _list_visible_sessions(self) -> list[WebSession]:

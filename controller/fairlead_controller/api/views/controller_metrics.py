@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
@@ -13,6 +13,18 @@ from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import ControllerRole, HighAvailabilityStatus
 from fairlead_wire.display.fleet_ca import format_phase, is_rotating
 from fairlead_wire.display.formatting import to_epoch_seconds
+
+
+def collect_limit_metrics(counts: Mapping[tuple[str, str, str], int]) -> Iterator[Metric]:
+    """Yield the number of members' calls that a limit has delayed or refused."""
+    family = CounterMetricFamily(
+        "fairlead_tenant_limited_calls_total",
+        "API calls of a tenant's members that exceeded a limit. The outcome is `delayed` or `refused`.",
+        labels=["cluster", "tenant", "outcome"],
+    )
+    for labels, count in counts.items():
+        family.add_metric(labels, count)
+    yield family
 
 
 def collect_availability_metrics(status: HighAvailabilityStatus) -> Iterator[Metric]:

@@ -20,6 +20,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.controller_metrics import (
     collect_availability_metrics,
     collect_fleet_ca_metrics,
+    collect_limit_metrics,
     collect_loop_metrics,
     collect_node_backup_metrics,
 )
@@ -84,6 +85,7 @@ async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> st
         registry.register(_StaticCollector(collect_fleet_ca_metrics(ca)))
         registry.register(_StaticCollector(collect_availability_metrics(deps.get_availability())))
         registry.register(_StaticCollector(collect_loop_metrics(deps.loop_lag)))
+        registry.register(_StaticCollector(collect_limit_metrics(deps.authorizer.limiter.count_limited_calls())))
         registry.register(_StaticCollector(collect_credential_metrics(await load_credentials(deps), deps.clock.now())))
         registry.register(_StaticCollector(collect_node_backup_metrics(deps.get_node_backups())))
         ProcessCollector(registry=registry)

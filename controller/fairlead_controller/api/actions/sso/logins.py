@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import structlog
 
+from fairlead_controller.api import member_limits
 from fairlead_controller.api.actions.sso.users import (
     read_account,
     register_account,
@@ -28,7 +29,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Denied, FairleadError, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.audit_chain import OUTCOME_DONE, AuditLine
-from fairlead_wire.security.identity import Principal
+from fairlead_wire.security.identity import Principal, Role
 
 if TYPE_CHECKING:
     from fairlead_controller.oidc.provider import DeviceAuthorization, Provider
@@ -38,7 +39,7 @@ _log = structlog.get_logger(__name__)
 BROWSER_LOGIN_SECONDS = 600
 MAX_CALLS_PER_MINUTE = 120
 """The limit is per IP address. Each call may cause a request to the provider."""
-MAX_AUDITED_FAILURES_PER_MINUTE = 20
+MAX_AUDITED_FAILURES_PER_HOUR = 60
 """The limit is per user name, and unidentified callers share one. It prevents failed logins from filling the disk."""
 AUDIT_METHOD = "SsoLogin"
 
@@ -89,8 +90,8 @@ class SsoLogins:
         self._client_name = client_name
         self._tickets = TicketIssuer()
         self._provider: Provider | None = None
-        self._counts: Counter[tuple[str, str]] = Counter()
-        self._minute = 0
+        self._calls = _PeriodCounter(60)
+        self._failures = _PeriodCounter(3600)
 
     async def start_browser_flow(self, address: str, redirect_uri: str) -> BrowserLogin:
         """Start an authorization code flow for the caller at the IP address `address`."""
@@ -123,6 +124,7 @@ class SsoLogins:
             account = read_account(settings, claims)
             line = replace(line, principal=account.name)
             grant = require_grant(settings, account, completion.role, completion.tenant)
+            self._limit_member(Principal(account.name, Role(grant.role), grant.clusters))
 
             def log_in(repositories: Repositories) -> T:
                 if repositories.sso_settings.get() != settings:
@@ -145,7 +147,7 @@ class SsoLogins:
 
     async def _get_provider(self, address: str) -> Provider:
         """Return the client of the current provider. Raises `Refused` if SSO is off or `address` calls too often."""
-        if self._count("call", address) > MAX_CALLS_PER_MINUTE:
+        if self._calls.add(address, self._deps.clock.now()) > MAX_CALLS_PER_MINUTE:
             raise Refused(
                 f"Too many login requests from {address}.", "Try again in a minute.", reason=Reason.SSO_LOGIN_FAILED
             )
@@ -167,7 +169,7 @@ class SsoLogins:
         )
 
     async def _audit_failure(self, line: AuditLine, error: Denied) -> None:
-        if self._count("failure", line.principal) > MAX_AUDITED_FAILURES_PER_MINUTE:
+        if self._failures.add(line.principal, self._deps.clock.now()) > MAX_AUDITED_FAILURES_PER_HOUR:
             return
         _log.info("login failed", principal=line.principal, address=line.address, cause=error.message)
         line = replace(line, outcome=error.reason)
@@ -176,13 +178,32 @@ class SsoLogins:
             await self._deps.store.write_relaxed(lambda repositories: repositories.audit.append(line, now))
         self._deps.feed.publish(AUDIT_TOPIC)
 
-    def _count(self, kind: str, key: str) -> int:
-        """Count one occurrence, and return the number of occurrences in the current minute."""
-        if (minute := int(self._deps.clock.now() // 60)) != self._minute:
-            self._minute = minute
+    def _limit_member(self, principal: Principal) -> None:
+        """Raise `Refused` if a tenant's member logs in too often, because each login is audited."""
+        member = member_limits.identify_member(principal)
+        if member and not self._deps.authorizer.limiter.take_token(member, member_limits.LOGINS):
+            raise Refused(
+                f"Too many logins for user {member.name} or tenant {member.tenant.name}.",
+                "Try again in a few minutes.",
+                reason=Reason.SSO_LOGIN_FAILED,
+            )
+
+
+class _PeriodCounter:
+    """Counts occurrences by key, and starts again in each period."""
+
+    def __init__(self, seconds: int) -> None:
+        self._seconds = seconds
+        self._period = 0
+        self._counts: Counter[str] = Counter()
+
+    def add(self, key: str, now: float) -> int:
+        """Count one occurrence, and return the number of occurrences in the current period."""
+        if (period := int(now // self._seconds)) != self._period:
+            self._period = period
             self._counts = Counter()
-        self._counts[kind, key] += 1
-        return self._counts[kind, key]
+        self._counts[key] += 1
+        return self._counts[key]
 
 
 def create_provider(settings: SsoSettings) -> Provider:
