@@ -73,6 +73,33 @@ def test_only_plain_ingresses_get_a_certificate_and_a_redirect(setup):
     wait_for_value(setup.read_reasons, {APP: ProblemReason.NOT_SERVED})
 
 
+def test_a_trusted_proxy_that_terminates_tls_gets_the_site_and_other_clients_the_redirect(tmp_path):
+    proxy, stranger = "192.0.2.50", "192.0.2.51"
+    with run_issuer_setup(tmp_path, trustedProxies=[f"{proxy}/32"]) as setup:
+
+        def fetch(source, protocol=""):
+            header = f"X-Forwarded-Proto: {protocol}"
+            return setup.fetch_http(APP, "/?a=b", "--interface", source, "--header", header)
+
+        def fetch_after_kubelet_sync():
+            setup.write_config_volume(setup.traefik_objects)
+            return fetch(stranger)
+
+        publish(setup, APP, annotations={f"{TRAEFIK}/router.priority": str(2**62)})
+        publish(setup, OTHER, annotations={"fairlead.dev/acme": "false"})
+        setup.start_issuer()
+        setup.wait_for_certificate(APP)
+
+        redirect = f"302 https://{APP}/?a=b"
+        wait_for_value(fetch_after_kubelet_sync, redirect)
+        assert [fetch(proxy, protocol) for protocol in ("https", "wss", "http", "")] == ["200"] * 2 + [redirect] * 2
+        assert fetch(stranger, "https") == redirect
+        assert (setup.fetch_http(OTHER), setup.read_reasons()) == ("200", {})
+
+        setup.create_ingress("plain", APP, annotations={f"{TRAEFIK}/router.entrypoints": "web"})
+        wait_for_value(fetch_after_kubelet_sync, "200")
+
+
 def test_similar_hostnames_are_redirected_and_renewed_with_reused_authorizations(setup):
     pebble, names = setup.start_pebble("reusing", 45, reuses_authorizations=True), ("a.b.site.test", "a-b.site.test")
     for name in names:

@@ -64,7 +64,7 @@ def list_warnings(lab: LabCluster) -> list[dict]:
 @pytest.fixture(scope="module")
 def lab() -> Iterator[LabCluster]:
     with run_lab(LAB, "--addons=all") as cluster:
-        push_images(cluster, {"acme-issuer": "fairlead/acme-issuer:1"})
+        push_images(cluster, {"acme-issuer": "fairlead/acme-issuer:2"})
         yield cluster
 
 

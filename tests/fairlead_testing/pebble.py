@@ -105,8 +105,8 @@ def fetch_https(name: str, address: str, ca: Path, prefix=()):
     return page.strip(), ssl.PEM_cert_to_DER_cert(leaf)
 
 
-def fetch_http(name: str, address: str, path: str = "/", prefix=()) -> str:
+def fetch_http(name: str, address: str, path: str = "/", prefix=(), options=()) -> str:
     """Return the status of a plain HTTP request, followed by the target of a redirect."""
-    options = ("--resolve", f"{name}:80:{address}", "--output", "/dev/null", "-w", "%{http_code} %{redirect_url}")
+    options += ("--resolve", f"{name}:80:{address}", "--output", "/dev/null", "-w", "%{http_code} %{redirect_url}")
     command = (*prefix, "curl", "--silent", "--noproxy", "*", "--max-time", "5", *options, f"http://{name}{path}")
     return subprocess.run(command, capture_output=True, text=True, timeout=30).stdout.strip()

@@ -52,6 +52,8 @@ class Edition(IntEnum):
     """Tenants have roles for members, private images, and the permissions that ordinary charts need."""
     ETCD_MEMBERSHIP = 18
     """etcd 3.6 saves its Raft state more often, so that restarts do not revert a change of members."""
+    VERSION_0_6 = 19
+    """The ACME issuer does not redirect the requests of a trusted proxy that terminates TLS."""
 
 
 LATEST_EDITION = max(Edition)

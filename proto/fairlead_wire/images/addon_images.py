@@ -26,7 +26,7 @@ ADDON_IMAGES: Mapping[str, AddonImage] = {
     "traefik": AddonImage(format_image("traefik", _PINNED), "Traefik", "MIT"),
     "gateway-api": AddonImage("fairlead/gateway-api:v1.7.0", "Gateway API and kubectl"),
     "ingress-gate": AddonImage("fairlead/ingress-gate:1", "Fairlead"),
-    "acme-issuer": AddonImage("fairlead/acme-issuer:1", "Fairlead"),
+    "acme-issuer": AddonImage("fairlead/acme-issuer:2", "Fairlead"),
 }
 """The images by the name of their recipe in deploy/images.
 

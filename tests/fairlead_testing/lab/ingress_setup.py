@@ -96,12 +96,16 @@ class IngressSetup:
         return self.request("POST", "/api/v1/namespaces/default/services", service)
 
     def write_config_volume(self, objects) -> None:
-        """Replace the files of Traefik's ConfigMap in the same steps as the kubelet."""
+        """Replace the files of Traefik's ConfigMaps in the same steps as the kubelet."""
         volume = self.directory / "middlewares"
         volume.mkdir(exist_ok=True)
         previous = (volume / "..data").resolve()
         current = Path(tempfile.mkdtemp(prefix="..", dir=volume))
         files = objects["configmap/fairlead-ingress/traefik"]["data"]
+        [mounted] = objects["daemonset/fairlead-ingress/traefik"]["spec"]["template"]["spec"]["volumes"]
+        for source in mounted.get("projected", {}).get("sources", [])[1:]:
+            path = f"/api/v1/namespaces/fairlead-ingress/configmaps/{source['configMap']['name']}"
+            files = files | self.request("GET", path).get("data", {})
         for name, text in files.items():
             (current / name).write_text(text)
         (volume / "..data_tmp").symlink_to(current.name)

@@ -23,14 +23,16 @@ _APP_PORT = 8000
 class IssuerSetup(IngressSetup):
     """`hosts` is the DNS of the issuer, and `pebble.hosts` that of the ACME server."""
 
-    def __init__(self, stack: ExitStack, network: Namespace, directory: Path, lifetime_seconds: int) -> None:
+    def __init__(self, stack: ExitStack, network: Namespace, directory: Path, lifetime_seconds: int, ingress) -> None:
         super().__init__(stack, network, directory)
         self._issuer_stack = stack.enter_context(ExitStack())
         self.hosts = PrivateHosts(directory / "etc")
         self.hosts.set("traefik.fairlead-ingress", INGRESS)
         self.pebble = self.start_pebble("pebble", lifetime_seconds)
         self._start_web_servers()
-        self.start_traefik(self.apply_objects({"acme": self.pebble.settings}), INGRESS)
+        self.ingress_settings = ingress
+        self.traefik_objects = self.apply_objects({**ingress, "acme": self.pebble.settings})
+        self.start_traefik(self.traefik_objects, INGRESS)
 
     def start_pebble(self, name: str, lifetime_seconds: int = YEAR_SECONDS, **options) -> Pebble:
         server = run_pebble(self.directory / name, "127.0.0.1", lifetime_seconds, self.network.prefix, **options)
@@ -40,7 +42,8 @@ class IssuerSetup(IngressSetup):
         """Start the issuer in place of a running one. `settings` override those for `pebble`."""
         self.stop_issuer()
         settings = self.pebble.settings | settings
-        container = get_container(self.apply_objects({"acme": settings}), "deployment/fairlead-acme/acme-issuer")
+        objects = self.apply_objects({**self.ingress_settings, "acme": settings})
+        container = get_container(objects, "deployment/fairlead-acme/acme-issuer")
         credentials = self.directory / "serviceaccount"
         credentials.mkdir(exist_ok=True)
         (credentials / "token").write_text(self.create_token(acme.NAMESPACE, "acme-issuer"))
@@ -85,8 +88,8 @@ class IssuerSetup(IngressSetup):
         """Return the reported reason codes by hostname."""
         return {problem["host"]: problem["reason"] for problem in self.read_report()["problems"]}
 
-    def fetch_http(self, name: str, path: str = "/") -> str:
-        return fetch_http(name, INGRESS, path, self.network.prefix)
+    def fetch_http(self, name: str, path: str = "/", *curl_options: str) -> str:
+        return fetch_http(name, INGRESS, path, self.network.prefix, curl_options)
 
     def fetch_certificate(self, name: str, pebble: Pebble | None = None) -> bytes | None:
         """Return the served certificate if it is from this ACME server and valid."""
@@ -105,11 +108,11 @@ class IssuerSetup(IngressSetup):
 
 
 @contextmanager
-def run_issuer_setup(directory: Path, lifetime_seconds: int = YEAR_SECONDS):
-    """Provide an `IssuerSetup` whose issuer has not started yet."""
+def run_issuer_setup(directory: Path, lifetime_seconds: int = YEAR_SECONDS, **ingress):
+    """Provide an `IssuerSetup` whose issuer has not started yet. `ingress` has other settings of the add-on."""
     with create_namespace() as network, ExitStack() as stack:
         try:
-            yield IssuerSetup(stack, network, directory, lifetime_seconds)
+            yield IssuerSetup(stack, network, directory, lifetime_seconds, ingress)
         finally:
             for log in (directory / "issuer.log", directory / "traefik.log"):
                 print(log.read_text()[-4000:] if log.exists() else "")

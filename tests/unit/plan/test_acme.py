@@ -7,6 +7,7 @@ import jsonschema
 import pytest
 import yaml
 
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.offline.images import list_spec_images
 from fairlead_controller.plan.impact import addons as impacts
 from fairlead_controller.plan.status.ingress_certificates import HTTPS
@@ -232,3 +233,23 @@ def test_a_report_is_short_and_printable():
 
 def list_certificate_warnings(state):
     return list_cluster_warnings(state, "ingress-certificate-failed")
+
+
+@pytest.mark.parametrize(
+    ("edition", "settings", "image", "is_mounted"),
+    [
+        (LATEST_EDITION, EMAIL, "acme-issuer:2", True),
+        (LATEST_EDITION, {"email": EMAIL, "redirect": False}, "acme-issuer:2", False),
+        (Edition.ETCD_MEMBERSHIP, EMAIL, "acme-issuer:1", False),
+    ],
+)
+def test_only_a_current_issuer_behind_a_proxy_redirects_through_a_config_map(edition, settings, image, is_mounted):
+    cluster = build_cluster(addons=build_addons(settings, trustedProxies=["198.51.100.0/24"]))
+    world = World((build_node(1),), replace(cluster, edition=edition))
+    world.run()
+
+    objects = get_objects(world)
+    assert get_container(world)["image"].endswith(image)
+    assert ("configmap/fairlead-ingress/acme-redirects" in objects) == is_mounted
+    for name in (ISSUER, "daemonset/fairlead-ingress/traefik"):
+        assert ("acme-redirects" in json.dumps(objects[name])) == is_mounted

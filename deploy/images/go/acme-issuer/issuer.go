@@ -205,9 +205,9 @@ func (i *issuer) saveOrders(ctx context.Context) error {
 
 func (i *issuer) runPass(ctx context.Context, cluster *snapshot) error {
 	i.updateEntries(cluster, time.Now())
-	failures := syncIngresses(ctx, i.api, cluster.status.Metadata, cluster.ingresses, i.buildIngresses(cluster))
+	failures := i.saveRoutes(ctx, cluster)
 	for name, err := range failures {
-		log.Printf("cannot update Ingress %s: %v", name, err)
+		log.Printf("cannot update route %s: %v", name, err)
 	}
 	var workers sync.WaitGroup
 	for _, item := range i.pickBatch(time.Now()) {
@@ -306,8 +306,23 @@ func (i *issuer) recordNotices(ctx context.Context, notices map[string]notice) {
 	i.noticed = noticed
 }
 
-func (i *issuer) buildIngresses(cluster *snapshot) []ingress {
-	var desired []ingress
+// saveRoutes updates the issuer's Ingresses and redirects, and returns the errors by Ingress name.
+func (i *issuer) saveRoutes(ctx context.Context, cluster *snapshot) map[string]error {
+	ingresses, redirected := i.buildRoutes(cluster)
+	failures := syncIngresses(ctx, i.api, cluster.status.Metadata, cluster.ingresses, ingresses)
+	if i.config.redirectConfigMap == "" {
+		return failures
+	}
+	if err := saveRedirects(ctx, i.api, i.config, redirected); err != nil {
+		for _, name := range redirected {
+			failures[formatIngressName(name)] = err
+		}
+	}
+	return failures
+}
+
+// buildRoutes returns the issuer's Ingresses, and the hostnames that the ConfigMap redirects.
+func (i *issuer) buildRoutes(cluster *snapshot) (ingresses []ingress, redirected []string) {
 	var due []string
 	for _, target := range cluster.selected {
 		item := i.entries[target.name]
@@ -315,17 +330,22 @@ func (i *issuer) buildIngresses(cluster *snapshot) []ingress {
 			due = append(due, target.name)
 		}
 		// An expired certificate keeps its redirect, so that a failed renewal never exposes a site's cookies.
-		if item.record.certificate != nil && target.redirects {
-			desired = append(desired, buildCertificateIngress(target.name, i.config.redirectMiddleware))
-		} else if item.record.certificate != nil {
-			desired = append(desired, buildCertificateIngress(target.name, ""))
+		switch {
+		case item.record.certificate == nil:
+		case !target.redirects:
+			ingresses = append(ingresses, buildCertificateIngress(target.name, ""))
+		case i.config.redirectConfigMap != "":
+			ingresses = append(ingresses, buildCertificateIngress(target.name, ""))
+			redirected = append(redirected, target.name)
+		default:
+			ingresses = append(ingresses, buildCertificateIngress(target.name, i.config.redirectMiddleware))
 		}
 	}
 	if len(due) > 0 {
 		slices.Sort(due)
-		desired = append(desired, buildChallengesIngress(due))
+		ingresses = append(ingresses, buildChallengesIngress(due))
 	}
-	return desired
+	return ingresses, redirected
 }
 
 // pickBatch returns the hostnames that have waited longest, so that slow ones cannot starve others.
@@ -357,7 +377,7 @@ func (i *issuer) pickBatch(now time.Time) []*entry {
 	return slices.Concat(pickOldest(due, batchSize), pickOldest(valid, 4*batchSize))
 }
 
-// publishProblems updates the report and records Events. failures are the errors of the issuer's Ingresses.
+// publishProblems updates the report and records Events. failures are the errors of the issuer's routes.
 func (i *issuer) publishProblems(ctx context.Context, cluster *snapshot, failures map[string]error) error {
 	var problems []problem
 	add := func(target host, found problem) {
@@ -373,7 +393,7 @@ func (i *issuer) publishProblems(ctx context.Context, cluster *snapshot, failure
 			err = failures[challengesIngress]
 		}
 		if err != nil {
-			found = problem{Reason: notSaved, Detail: toSentence("The issuer cannot save its Ingress: " + err.Error())}
+			found = problem{Reason: notSaved, Detail: toSentence("The issuer cannot save its route: " + err.Error())}
 		}
 		if !item.hasIPv6Proxy {
 			found = addIPv6Warning(found, item.ipv6Warning)

@@ -24,6 +24,8 @@ type settings struct {
 	directory          string
 	caFile             string
 	redirectMiddleware string
+	redirectConfigMap  string
+	redirectCondition  string
 	ingressHost        string
 }
 
@@ -34,6 +36,8 @@ func main() {
 	flag.StringVar(&config.directory, "directory", "", "the URL of the ACME directory")
 	flag.StringVar(&config.caFile, "ca-file", "", "the CA certificates of a private ACME server")
 	flag.StringVar(&config.redirectMiddleware, "redirect-middleware", "", "the Traefik middleware that redirects to HTTPS")
+	flag.StringVar(&config.redirectConfigMap, "redirect-config-map", "", "the NAMESPACE/NAME of the ConfigMap that has the redirects instead of Ingresses")
+	flag.StringVar(&config.redirectCondition, "redirect-condition", "", "the Traefik rule that a request must match to be redirected by that ConfigMap")
 	flag.StringVar(&config.ingressHost, "ingress-host", "", "the hostname of Traefik's Service")
 	listen := flag.String("listen", ":8089", "the address for challenges and probes")
 	credentials := flag.String("service-account", "/var/run/secrets/kubernetes.io/serviceaccount", "the directory with the token and ca.crt")

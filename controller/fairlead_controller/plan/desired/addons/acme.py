@@ -25,6 +25,7 @@ from fairlead_controller.plan.k8s_objects import (
     Document,
     add_annotations,
     build_document,
+    build_role_and_binding,
     build_rule,
 )
 from fairlead_wire.errors import Problem
@@ -51,6 +52,8 @@ _NAMESPACE_RULES = (
     build_rule("get create patch", "configmaps"),
     build_rule("create update delete", "ingresses", "networking.k8s.io"),
 )
+_REDIRECTS = f"{traefik_config.NAMESPACE}/{traefik_config.ACME_REDIRECTS}"
+_REDIRECTS_RULE = {**build_rule("get patch", "configmaps"), "resourceNames": [traefik_config.ACME_REDIRECTS]}
 _CLUSTER_IP_BACKEND = {"traefik.ingress.kubernetes.io/service.nativelb": "true"}
 """Traefik otherwise drops the routes of a Service without ready pods, so redirects would stop with the issuer."""
 _FIELD = "spec.addons.ingress.acme"
@@ -71,8 +74,9 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     settings = addons.get_acme_settings(spec)
     if settings is None:
         return
+    is_behind_proxy = traefik_config.mounts_acme_redirects(cluster.cluster)
     container = {
-        "args": [*_build_flags(settings)],
+        "args": [*_build_flags(settings, is_behind_proxy)],
         "env": _build_proxy_variables(spec),
         **build_http_probes(_PORT, "/ready", "/live"),
     }
@@ -86,12 +90,15 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
         yield build_document("v1", "ConfigMap", f"{NAMESPACE}/{name}", data={_CA_FILE: settings.certificate_authority})
         issuer = _mount_ca(issuer, name)
     yield from issuer.build_rbac(_CLUSTER_RULES, _NAMESPACE_RULES)
+    if is_behind_proxy:
+        yield build_document("v1", "ConfigMap", _REDIRECTS)  # The issuer writes the data.
+        yield from build_role_and_binding(_REDIRECTS, issuer.service_account, _REDIRECTS_RULE)
     service = {"selector": issuer.labels, "ports": [{"name": "http", "port": _PORT}]}
     yield add_annotations(build_document("v1", "Service", issuer.full_name, spec=service), _CLUSTER_IP_BACKEND)
     yield issuer.build_deployment()
 
 
-def _build_flags(settings: Acme) -> Iterator[str]:
+def _build_flags(settings: Acme, is_behind_proxy: bool) -> Iterator[str]:
     yield f"--namespace={NAMESPACE}"
     yield f"--listen=:{_PORT}"
     yield f"--email={settings.email}"
@@ -101,6 +108,9 @@ def _build_flags(settings: Acme) -> Iterator[str]:
         yield f"--ca-file={_CA_DIRECTORY}/{_CA_FILE}"
     if settings.redirect:
         yield f"--redirect-middleware={traefik_config.REDIRECT_MIDDLEWARE}@file"
+    if is_behind_proxy:
+        yield f"--redirect-config-map={_REDIRECTS}"
+        yield f"--redirect-condition={traefik_config.IS_PLAIN_HTTP}"
 
 
 def _build_proxy_variables(spec: ClusterConfig) -> list[Document]:

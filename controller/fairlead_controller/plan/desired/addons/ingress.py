@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from fairlead_controller.model import addons
 from fairlead_controller.model.cluster_spec import ClusterConfig, Ingress, Workers
+from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.addresses import get_load_balancer_ranges, join_families
 from fairlead_controller.plan.desired.addons import admission, ingress_annotations, ingress_checks, traefik_config
@@ -93,7 +94,7 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
         traefik = _add_gate(traefik, cluster.get_addon_image(GATE))
     if config_map := _build_config_map(settings, has_gate):
         yield config_map
-        traefik = _mount_config_map(traefik, config_map["metadata"]["name"])
+        traefik = _mount_config_map(traefik, config_map["metadata"]["name"], cluster.cluster)
     yield from traefik.build_rbac(
         (
             build_rule(READ_VERBS, "services secrets configmaps namespaces nodes"),
@@ -170,11 +171,15 @@ def _build_config_map(settings: Ingress, has_gate: bool) -> Document | None:
     return build_document("v1", "ConfigMap", f"{NAMESPACE}/{name}", data={CONFIG_FILE: content})
 
 
-def _mount_config_map(traefik: Workload, name: str) -> Workload:
+def _mount_config_map(traefik: Workload, name: str, cluster: Cluster) -> Workload:
+    source: Document = {"configMap": {"name": name}}
+    if traefik_config.mounts_acme_redirects(cluster):
+        redirects = {"configMap": {"name": traefik_config.ACME_REDIRECTS, "optional": True}}
+        source = {"projected": {"sources": [source, redirects]}}
     return replace(
         traefik,
         container={**traefik.container, "volumeMounts": [{"name": "middlewares", "mountPath": CONFIG_DIRECTORY}]},
-        pod={**traefik.pod, "volumes": [{"name": "middlewares", "configMap": {"name": name}}]},
+        pod={**traefik.pod, "volumes": [{"name": "middlewares", **source}]},
     )
 
 

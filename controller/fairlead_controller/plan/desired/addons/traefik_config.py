@@ -21,6 +21,10 @@ PORTS = {"web": 80, "websecure": 443}
 PING_PORT = 8080
 CONFIG_DIRECTORY, CONFIG_FILE = "/etc/middlewares", "middlewares.yaml"
 REDIRECT_MIDDLEWARE = "redirect-https"
+IS_PLAIN_HTTP = "!HeaderRegexp(`X-Forwarded-Proto`, `^(https|wss)$`)"
+"""The rule for a request on port 80 that needs a redirect. Only a trusted proxy can set this header."""
+ACME_REDIRECTS = "acme-redirects"
+"""The ConfigMap to which the ACME issuer writes its redirects in a cluster with trusted proxies."""
 _RETRY_MIDDLEWARE = "retry"
 _RETRY = {"retry": {"attempts": 12, "initialInterval": "20ms"}}
 """Traefik retries only until it has sent a part of the request.
@@ -74,6 +78,13 @@ def has_gate(cluster: Cluster) -> bool:
     if cluster.edition >= Edition.APPLICATION_UPTIME:
         return True
     return catalog.get_cluster_release(cluster).get_image(GATE) in cluster.image_pins
+
+
+def mounts_acme_redirects(cluster: Cluster) -> bool:
+    """Return whether the ACME issuer redirects through `ACME_REDIRECTS`, which exempts the HTTPS of trusted proxies."""
+    settings = cluster.spec.spec.addons.ingress or Ingress()
+    has_redirects = settings.acme is not None and settings.acme.redirect
+    return has_redirects and bool(settings.trusted_proxies) and cluster.edition >= Edition.VERSION_0_6
 
 
 def add_gate_pin(pins: ImagePins, previous: Cluster, lookup: ImageLookup) -> ImagePins:
@@ -164,9 +175,7 @@ def build_dynamic_config(settings: Ingress) -> tuple[Document, str]:
         # This outranks the redirect to HTTPS, because the hostname may have no certificate.
         routers[name] = _build_redirect_router(f"Host(`{source}`)", name, _REDIRECT_PRIORITY + 1)
     if settings.redirect_to_https:
-        # Only a trusted proxy can set this header.
-        rule = "!HeaderRegexp(`X-Forwarded-Proto`, `^(https|wss)$`)"
-        router = _build_redirect_router(rule, REDIRECT_MIDDLEWARE, _REDIRECT_PRIORITY)
+        router = _build_redirect_router(IS_PLAIN_HTTP, REDIRECT_MIDDLEWARE, _REDIRECT_PRIORITY)
         routers[REDIRECT_MIDDLEWARE] = {**router, "entryPoints": ["web"]}
     path = f"/loaded/{compute_digest(to_canonical_json([middlewares, routers]).encode())[:16]}"
     routers["loaded"] = {"entryPoints": [TRAEFIK], "rule": f"Path(`{path}`)", "service": "ping@internal"}
