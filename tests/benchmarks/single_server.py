@@ -35,10 +35,10 @@ def measure() -> list[Measurement]:
         cluster.kubectl("scale", "deployment/web", "--replicas=3")
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=5m")
         time.sleep(SETTLE_SECONDS)
-        samples = [parse_usage(run_on_server(cluster.node, _READ_PROCESSES))]
+        samples = [read_usage(cluster.node)]
         for _ in range(SAMPLES):
             time.sleep(SAMPLE_SECONDS)
-            samples.append(parse_usage(run_on_server(cluster.node, _READ_PROCESSES)))
+            samples.append(read_usage(cluster.node))
     used = samples[-1].cpu_seconds - samples[0].cpu_seconds
     for name, mebibytes in samples[-1].mebibytes.most_common():
         print(f"   {name:16} {mebibytes:5.0f} MiB {100 * used[name] / SAMPLES / SAMPLE_SECONDS:5.1f} %", flush=True)
@@ -51,6 +51,11 @@ def measure() -> list[Measurement]:
         Measurement("Memory (PSS) of an idle single server", "MiB", BUDGET_MIB, memory),
         Measurement("CPU use of an idle single server", "% of a core", BUDGET_PERCENT, cpu),
     ]
+
+
+def read_usage(node: str) -> Usage:
+    """Return the usage of all processes of a server."""
+    return parse_usage(run_on_server(node, _READ_PROCESSES))
 
 
 def parse_usage(text: str) -> Usage:

@@ -1,7 +1,8 @@
-"""Counts the requests that a site loses during failures and changes, at 20 requests per second.
+"""Counts the requests that a site loses during failures and changes.
 
-The site is a plain Deployment of nginx, without `preStop`. For the power loss, kubeadm runs the same Traefik with its
-defaults. The server that loses power has one of two replicas, and is neither the first server nor the API endpoint.
+The site is a plain Deployment of nginx, without `preStop`. For the power loss, kubeadm runs the same Traefik twice:
+with Fairlead's failover settings on port 80, and with its defaults on port 81. The server that loses power has one of
+two replicas, and is neither the first server nor the API endpoint.
 """
 
 from __future__ import annotations
@@ -12,40 +13,56 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from itertools import cycle
 from typing import NamedTuple
 
 import yaml
 
-from benchmarks.kubeadm.kubeadm_cluster import KubeadmCluster, install_kubeadm
-from benchmarks.support.measurement import Measurement
+from benchmarks import single_server
+from benchmarks.kubeadm.kubeadm_cluster import install_kubeadm
+from benchmarks.support.measurement import Measurement, format_value
 from fairlead_cli.lab.names import Lab
+from fairlead_controller.model.cluster_spec import Ingress
 from fairlead_controller.plan import catalog
+from fairlead_controller.plan.desired.addons import traefik_config
 from fairlead_testing.lab.lost_server import install_three_servers
 from fairlead_testing.lab.minor_upgrade import NEW
 from fairlead_testing.lab.systemd_servers import cut_power, get_server_address
 from fairlead_testing.lab.workloads import build_ingress, build_object, build_service, eventually
 from fairlead_testing.lab.workstation import Workstation
+from fairlead_testing.planner.world import build_cluster
 
 LAB = Lab("bench-uptime", 3)
-REQUESTS_PER_SECOND = 20
+LOST_NODE = LAB.nodes[2]
 TIMEOUT_SECONDS = 8
 OBSERVATION_SECONDS = 100
 """Longer than kubeadm needs to notice the loss of the controller manager's leader."""
-NODE_PORT = 30080
+HTTP_PORT, PLAIN_PORT, NODE_PORT = 80, 81, 30080
 Kubectl = Callable[[str], object]
 Apply = Callable[[Sequence[dict]], object]
 
 
-class Failure(NamedTuple):
+class Request(NamedTuple):
+    """A request to a server. `error` is empty if it succeeded."""
+
     started: float
+    node: str
     has_connected: bool
-    cause: str
+    error: str
+
+
+class PowerLoss(NamedTuple):
+    """One cluster's results. `sites` has the requests by ingress port. Times are seconds after the loss."""
+
+    sites: dict[int, list[Request]]
+    service_seconds: float
+    single_seconds: float
+    idle_mebibytes: float
 
 
 def measure() -> list[Measurement]:
-    baseline = _count_failures_with_kubeadm()
+    kubeadm = _measure_kubeadm()
     with install_three_servers(LAB.name) as cluster:
         user = cluster.user
 
@@ -57,46 +74,72 @@ def measure() -> list[Measurement]:
             kubectl("apply -f objects.yaml")
 
         _deploy_sites(kubectl, apply)
+        memory = _measure_idle_memory()
         changes = list(_measure_changes(user))
         _place_replicas(kubectl)
-        with (
-            _send_requests("single", LAB.nodes[:2], rate=2) as single,
-            _send_requests("site", LAB.nodes[:2], NODE_PORT, rate=4) as service,
-        ):
-            failures, failed_at = _cut_power_under_load()
-    remark = f"Fairlead {len(failures)}, kubeadm {baseline}"
-    return [
-        Measurement("Power loss: failed requests, relative to kubeadm", "", 0.1, (len(failures) / baseline,), remark),
-        Measurement("Power loss: end of the errors through a Service", "s", 30, (max(service).started - failed_at,)),
-        Measurement("Power loss: a single replica is back", "s", 75, (max(single).started - failed_at,)),
-        *changes,
-    ]
+        fairlead = _cut_power_under_load([HTTP_PORT], memory)
+    return [*_compare_power_losses(fairlead, kubeadm), *changes]
+
+
+def _compare_power_losses(fairlead: PowerLoss, kubeadm: PowerLoss) -> Iterator[Measurement]:
+    everyone = (fairlead.sites[HTTP_PORT], kubeadm.sites[HTTP_PORT], kubeadm.sites[PLAIN_PORT])
+    survivors = [[request for request in requests if request.node != LOST_NODE] for requests in everyone]
+    names = ("Fairlead", "kubeadm with the same Traefik settings", "kubeadm with Traefik's defaults")
+
+    def describe_counts(groups: Sequence[list[Request]]) -> str:
+        counts = (f"{len(_list_failures(requests))} of {len(requests)}" for requests in groups)
+        return ", ".join(f"{name} {count}" for name, count in zip(names, counts, strict=True))
+
+    def describe_baseline(seconds: float) -> str:
+        has_ended = seconds < OBSERVATION_SECONDS - TIMEOUT_SECONDS
+        return f"kubeadm {format_value(seconds)} s" if has_ended else f"kubeadm over {OBSERVATION_SECONDS} s"
+
+    for title, budget, groups in (("all requests", 0, everyone), ("requests to the other servers", 0.5, survivors)):
+        percent = 100 * len(_list_failures(groups[0])) / len(groups[0])
+        yield Measurement(f"Power loss: errors among {title}", "%", budget, (percent,), describe_counts(groups))
+    for title, budget, seconds, baseline in (
+        ("end of the errors through a Service", 30, fairlead.service_seconds, kubeadm.service_seconds),
+        ("a single replica is back", 75, fairlead.single_seconds, kubeadm.single_seconds),
+    ):
+        yield Measurement(f"Power loss: {title}", "s", budget, (seconds,), describe_baseline(baseline))
+    remark = f"kubeadm {kubeadm.idle_mebibytes:.0f} MiB"
+    yield Measurement("Memory (PSS) of the three idle servers", "MiB", 0, (fairlead.idle_mebibytes,), remark)
+
+
+def _measure_idle_memory() -> float:
+    time.sleep(single_server.SETTLE_SECONDS)
+    return sum(single_server.read_usage(node).mebibytes.total() for node in LAB.nodes)
+
+
+def _list_failures(requests: Sequence[Request]) -> list[Request]:
+    return [request for request in requests if request.error]
 
 
 def _measure_changes(user: Workstation) -> Iterator[Measurement]:
     counts = []
     for _ in range(5):
-        with _send_requests("site", LAB.nodes) as failures:
+        with _send_requests("site", LAB.nodes) as requests:
             user.run("kubectl rollout restart deployment/site && kubectl rollout status deployment/site")
             time.sleep(3)  # The old pods are still terminating.
-        counts.append(len(failures))
+        counts.append(len(_list_failures(requests)))
     yield Measurement("Rolling update: failed requests", "", 1, tuple(counts))
 
     spec = yaml.safe_load((user.home / "cluster.yaml").read_text())
     spec["spec"]["addons"]["ingress"]["allowLists"] = {"office": ["198.51.100.0/24"]}
     (user.home / "cluster.yaml").write_text(yaml.safe_dump(spec))
-    with _send_requests("site", LAB.nodes) as failures:
+    with _send_requests("site", LAB.nodes) as requests:
         user.run("fairlead apply -f cluster.yaml -y --skip-check etcd-disk")
-    causes = ", ".join(sorted({failure.cause for failure in failures}))
+    failures = _list_failures(requests)
+    causes = ", ".join(sorted({failure.error for failure in failures}))
     yield Measurement("Changed allow list: failed requests", "", 0, (len(failures),), causes, must_be_zero=True)
 
-    with _send_requests("site", LAB.nodes) as failures:
+    with _send_requests("site", LAB.nodes) as requests:
         user.run("fairlead node reboot --cluster main --yes")
-    per_node = sum(failure.has_connected for failure in failures) / len(LAB.nodes)
+    per_node = sum(failure.has_connected for failure in _list_failures(requests)) / len(LAB.nodes)
     yield Measurement("Rolling reboot: failed requests per node, except refused connections", "", 1, (per_node,))
 
 
-def _count_failures_with_kubeadm() -> int:
+def _measure_kubeadm() -> PowerLoss:
     with install_kubeadm(LAB, [NEW]) as cluster:
         cluster.import_image("traefik")
         cluster.create(NEW)
@@ -108,27 +151,39 @@ def _count_failures_with_kubeadm() -> int:
         def apply(objects: Sequence[dict]) -> None:
             kubectl("apply -f -", json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
-        _install_plain_traefik(cluster, apply)
+        eventually(lambda: cluster.run_kubectl("get serviceaccount default").ok, "the cluster accepts pods")
+        kubectl("create clusterrolebinding traefik --clusterrole=cluster-admin --serviceaccount=default:default")
+        apply(_build_traefik("tuned", HTTP_PORT, *_copy_failover_settings()))
         _deploy_sites(kubectl, apply)
+        memory = _measure_idle_memory()
+        apply(_build_traefik("plain", PLAIN_PORT, [], {}))
         _place_replicas(kubectl)
-        return len(_cut_power_under_load()[0])
+        _wait_until_served(PLAIN_PORT)
+        return _cut_power_under_load([HTTP_PORT, PLAIN_PORT], memory)
 
 
-def _install_plain_traefik(cluster: KubeadmCluster, apply: Apply) -> None:
-    eventually(lambda: cluster.run_kubectl("get serviceaccount default").ok, "the cluster accepts pods")
-    cluster.run_kubectl(
-        "create clusterrolebinding traefik --clusterrole=cluster-admin --serviceaccount=default:default"
-    )
-    command = ["traefik", "--entrypoints.web.address=:80", "--providers.kubernetesingress"]
-    container = {"name": "traefik", "image": catalog.RELEASES[NEW].get_image("traefik"), "command": command}
-    template = {"metadata": {"labels": {"app": "traefik"}}, "spec": {"hostNetwork": True, "containers": [container]}}
-    apply(
-        [
-            build_object(
-                "DaemonSet", "traefik", "apps/v1", selector={"matchLabels": {"app": "traefik"}}, template=template
-            )
-        ]
-    )
+def _copy_failover_settings() -> tuple[list[str], dict]:
+    """Return the flags and the dynamic configuration of Fairlead's dial timeout and retry middleware."""
+    command = traefik_config.build_command(build_cluster(addons={"ingress": {"hostPorts": True}}))
+    timeout, retry = (flag for flag in reversed(command) if "dialtimeout" in flag or "web.http.middlewares" in flag)
+    middleware = traefik_config.build_dynamic_config(Ingress())[0]["http"]["middlewares"]["retry"]
+    return [timeout, retry, "--providers.file.directory=/config"], {"http": {"middlewares": {"retry": middleware}}}
+
+
+def _build_traefik(name: str, port: int, flags: Sequence[str], config: dict) -> list[dict]:
+    container = {
+        "name": "traefik",
+        "image": catalog.RELEASES[NEW].get_image("traefik"),
+        "command": ["traefik", f"--entrypoints.web.address=:{port}", "--providers.kubernetesingress", *flags],
+        "volumeMounts": [{"name": "config", "mountPath": "/config"}],
+    }
+    pod = {"hostNetwork": True, "containers": [container], "volumes": [{"name": "config", "configMap": {"name": name}}]}
+    template = {"metadata": {"labels": {"app": name}}, "spec": pod}
+    files = {"config.yaml": json.dumps(config)}
+    return [
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": files},
+        build_object("DaemonSet", name, "apps/v1", selector={"matchLabels": {"app": name}}, template=template),
+    ]
 
 
 def _deploy_sites(kubectl: Kubectl, apply: Apply) -> None:
@@ -169,48 +224,61 @@ def _place_replicas(kubectl: Kubectl) -> None:
     _wait_until_served()
 
 
-def _wait_until_served() -> None:
-    addresses = [get_server_address(LAB, node) for node in LAB.nodes]
-    requests = [(host, address, 80) for host in ("site", "single") for address in addresses]
-    eventually(lambda: not any(_send_request(*request) for request in requests), "every server serves the sites")
+def _wait_until_served(port: int = HTTP_PORT) -> None:
+    addresses = {node: get_server_address(LAB, node) for node in LAB.nodes}
+
+    def list_errors() -> list[Request]:
+        hosts = ("site", "single")
+        return _list_failures([_send_request(host, *server, port) for host in hosts for server in addresses.items()])
+
+    eventually(lambda: not list_errors(), "every server serves the sites")
 
 
-def _cut_power_under_load() -> tuple[list[Failure], float]:
-    with _send_requests("site", LAB.nodes[:2]) as failures:
+def _cut_power_under_load(ports: Sequence[int], idle_mebibytes: float) -> PowerLoss:
+    """Cut the power of the last server. Visitors keep using all three, as with one DNS record for each."""
+    with ExitStack() as stack:
+        sites = {port: stack.enter_context(_send_requests("site", LAB.nodes, port, rate=30)) for port in ports}
+        single = stack.enter_context(_send_requests("single", LAB.nodes[:2], rate=2))
+        service = stack.enter_context(_send_requests("site", LAB.nodes[:2], NODE_PORT, rate=4))
         time.sleep(5)  # Traefik opens its connections.
-        failed_at = cut_power(LAB.nodes[2])
+        failed_at = cut_power(LOST_NODE)
         time.sleep(OBSERVATION_SECONDS)
-    return failures, failed_at
+
+    def list_later(requests: Sequence[Request]) -> list[Request]:
+        return [request for request in requests if request.error or request.started >= failed_at]
+
+    def time_errors(requests: Sequence[Request]) -> float:
+        return max(_list_failures(requests)).started - failed_at
+
+    later = {port: list_later(requests) for port, requests in sites.items()}
+    return PowerLoss(later, time_errors(service), time_errors(single), idle_mebibytes)
 
 
 @contextmanager
-def _send_requests(
-    host: str, nodes: Sequence[str], port: int = 80, rate: int = REQUESTS_PER_SECOND
-) -> Iterator[list[Failure]]:
+def _send_requests(host: str, nodes: Sequence[str], port: int = HTTP_PORT, rate: int = 20) -> Iterator[list[Request]]:
     """Send requests to the nodes in turn, without waiting for responses. The list is complete after the block."""
-    failures: list[Failure] = []
-    addresses = cycle([get_server_address(LAB, node) for node in nodes])
+    requests: list[Request] = []
+    servers = cycle([(node, get_server_address(LAB, node)) for node in nodes])
     stop = threading.Event()
 
-    def record(address: str) -> None:
-        if failure := _send_request(host, address, port):
-            failures.append(failure)
+    def record(node: str, address: str) -> None:
+        requests.append(_send_request(host, node, address, port))
 
     with ThreadPoolExecutor(2 * rate * TIMEOUT_SECONDS) as pool:
 
         def send_periodically() -> None:
             while not stop.wait(1 / rate):
-                pool.submit(record, next(addresses))
+                pool.submit(record, *next(servers))
 
         sender = pool.submit(send_periodically)
         try:
-            yield failures
+            yield requests
         finally:
             stop.set()
             sender.result()
 
 
-def _send_request(host: str, address: str, port: int) -> Failure | None:
+def _send_request(host: str, node: str, address: str, port: int) -> Request:
     started = time.time()
     has_connected = False
     with closing(http.client.HTTPConnection(address, port, timeout=TIMEOUT_SECONDS)) as connection:
@@ -220,5 +288,5 @@ def _send_request(host: str, address: str, port: int) -> Failure | None:
             connection.request("GET", "/", headers={"Host": host})
             status = connection.getresponse().status
         except (OSError, http.client.HTTPException) as error:
-            return Failure(started, has_connected, type(error).__name__)
-    return None if status == http.client.OK else Failure(started, has_connected, f"status {status}")
+            return Request(started, node, has_connected, type(error).__name__)
+    return Request(started, node, has_connected, "" if status == http.client.OK else f"status {status}")
