@@ -9,6 +9,8 @@ for pair in nft:nftables conntrack:conntrack iptables:iptables ip:iproute2 nsent
     command -v "${pair%%:*}" >/dev/null || missing="$missing ${pair##*:}"
 done
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
+# The end-to-end tests run install.sh as a user who may not be able to read another Python.
+/usr/bin/python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
 [ -z "$missing" ] && command -v promtool >/dev/null && exit 0
 apt-get update -qq
 if ! command -v promtool >/dev/null; then

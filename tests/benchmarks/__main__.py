@@ -77,6 +77,7 @@ STANDALONE: Mapping[str, Callable[[], list[Measurement]]] = {
     "install": install.measure,
     "bundle": first_install.measure_bundle,
     "first-install": first_install.measure_install,
+    "dropped-ipv6": first_install.measure_dropped_ipv6,
     "takeover": takeover.measure,
     "tenant-plan": tenants.measure_plan,
     "tenants": tenants.measure_on_servers,

@@ -8,10 +8,12 @@ import pytest
 
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.cluster import SAMPLE_POD, LabCluster
-from fairlead_testing.lab.installed_cluster import InstalledCluster, install_from_bundle
+from fairlead_testing.lab.fresh_clone import install_as_in_readme
+from fairlead_testing.lab.installed_cluster import InstalledCluster
 from fairlead_testing.lab.kubectl import Kubectl
 from fairlead_testing.lab.labs import UP_TIMEOUT_SECONDS, lab_command
 from fairlead_testing.lab.virtual_machine import require_kvm
+from fairlead_testing.pebble import Pebble
 
 INSTALLED_LAB = Lab("installed", 3)
 
@@ -48,10 +50,21 @@ def lab() -> LabCluster:
 
 
 @pytest.fixture(scope="session")
-def installed() -> Iterator[InstalledCluster]:
-    """Three servers with systemd and ufw after `fairlead install`, removed at the end of the session."""
-    with install_from_bundle(INSTALLED_LAB) as cluster:
-        yield cluster
+def readme_installation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[InstalledCluster, Pebble]]:
+    with install_as_in_readme(INSTALLED_LAB, tmp_path_factory.mktemp("upstream")) as installation:
+        yield installation
+
+
+@pytest.fixture(scope="session")
+def installed(readme_installation: tuple[InstalledCluster, Pebble]) -> InstalledCluster:
+    """Three servers with systemd and ufw after the README's `./install.sh`, removed at the end of the session."""
+    return readme_installation[0]
+
+
+@pytest.fixture(scope="session")
+def pebble(readme_installation: tuple[InstalledCluster, Pebble]) -> Pebble:
+    """The ACME server of `installed`."""
+    return readme_installation[1]
 
 
 @pytest.fixture(scope="session")

@@ -91,12 +91,12 @@ def test_ingress_and_http_route_serve_their_hostnames(installed, me):
     # Traefik prefers any matching Ingress to an HTTPRoute, and the Ingress of `start_app` matches every hostname.
     installed.kubectl("delete", "ingress/web", "--namespace=default", "--ignore-not-found")
     me.apply_objects(
-        build_ingress("both", {"a.example.internal": "two", "b.example.internal": "three"}),
-        build_http_route("two", "c.example.internal"),
+        build_ingress("both", {"a.example.invalid": "two", "b.example.invalid": "three"}),
+        build_http_route("two", "c.example.invalid"),
     )
-    hosts = [f"{name}.example.internal" for name in "abc"]
+    hosts = [f"{name}.example.invalid" for name in "abc"]
     wait_for_value(lambda: [fetch_page(installed.address(FIRST), host) for host in hosts], ["two", "three", "two"])
-    assert fetch_page(installed.address(FIRST), "other.example.internal") not in ("two", "three")
+    assert fetch_page(installed.address(FIRST), "other.example.invalid") not in ("two", "three")
 
 
 def test_network_policy_with_dns_rule_is_enforced_from_first_packet(me):
@@ -235,7 +235,7 @@ def test_disabling_and_enabling_addons_loses_no_data_or_dns_queries(installed, m
     me.apply_objects(
         build_pvc("stays"),
         build_pod("stays", SECOND, script, claim="stays"),
-        build_http_route("three", "d.example.internal"),
+        build_http_route("three", "d.example.invalid"),
     )
     resource_types = (
         "namespaces,clusterroles,clusterrolebindings,crds,apiservices,storageclasses,ingressclasses,gatewayclasses"
@@ -253,4 +253,4 @@ def test_disabling_and_enabling_addons_loses_no_data_or_dns_queries(installed, m
     assert set(me("logs", "stays").split()) == {OPEN}
     assert me.read("pod/stays", ".status.containerStatuses[0].restartCount") == "0"
     address = installed.address(FIRST)
-    eventually(lambda: fetch_page(address, "d.example.internal") == "three", "the existing route is served again")
+    eventually(lambda: fetch_page(address, "d.example.invalid") == "three", "the existing route is served again")

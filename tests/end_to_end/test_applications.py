@@ -17,7 +17,7 @@ from fairlead_testing.lab.workloads import (
 
 from .conftest import INSTALLED_LAB
 
-HOST = "shop.example.internal"
+HOST = "shop.example.invalid"
 PROBE = {"readinessProbe": {"httpGet": {"path": "/", "port": 80}, "periodSeconds": 1}}
 
 

@@ -1,7 +1,8 @@
 """`./install.sh` without a bundle on three servers like rented ones. Each test continues after the previous one.
 
-The servers have systemd, ufw, and a route that overlaps the default Service CIDR. The first server builds the images.
-Its Docker has the containerd image store, in a version that does not download a layer that is already unpacked.
+The servers have systemd, ufw, a small MTU, and a route that overlaps the default Service CIDR. The first server builds
+the images, although its IPv6 packets are dropped and its Docker has no bridge. That Docker has the containerd image
+store, in a version that does not download a layer that is already unpacked.
 """
 
 from ipaddress import ip_network
@@ -11,6 +12,7 @@ import yaml
 
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab.fresh_clone import PROVIDER_CIDR, open_fresh_clone
+from fairlead_testing.lab.imperfect_networks import configure_docker, lower_mtu
 from fairlead_testing.lab.installed_cluster import GREETING
 from fairlead_testing.lab.systemd_servers import reboot, run_on_server
 
@@ -20,7 +22,11 @@ OPTIONS = "--sudo-password-file password -y"
 
 @pytest.fixture(scope="module")
 def installation(tmp_path_factory):
-    with open_fresh_clone(LAB, tmp_path_factory.mktemp("upstream")) as (cluster, program, _):
+    with open_fresh_clone(LAB, tmp_path_factory.mktemp("upstream"), drops_ipv6=True) as (cluster, program, _):
+        for node in LAB.nodes:
+            lower_mtu(node)
+        configure_docker(LAB.nodes[0], bridge="none")
+        configure_docker(LAB.nodes[1], iptables=False)
         cluster.install(program)
         yield cluster, program
 

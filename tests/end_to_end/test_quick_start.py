@@ -1,14 +1,18 @@
-"""A new user's first steps on the default installation: the sample pod, an Ingress and everyday Docker commands."""
+"""A new user's first steps on the default installation: the sample pod, an HTTPS site and Docker commands."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
 from fairlead_controller.plan import catalog
+from fairlead_testing.lab.fresh_clone import SITE
 from fairlead_testing.lab.installed_cluster import InstalledCluster
+from fairlead_testing.lab.workloads import eventually
+from fairlead_testing.pebble import Pebble, fetch_http, fetch_https
 
 CONTAINER = "quick-start"
 SCRIPT = "trap 'exit 0' TERM QUIT; echo started; while :; do sleep 0.1; done"
@@ -39,6 +43,18 @@ def test_ingress_responds_on_every_server_while_ufw_is_enabled(installed: Instal
 
     installed.start_app()
     installed.wait_for_app()
+
+
+def test_site_of_the_guide_responds_over_https_on_every_server(installed: InstalledCluster, pebble: Pebble) -> None:
+    installed.user.run("kubectl apply -f clone/docs/examples/website.yaml")
+    installed.user.run(f"kubectl create ingress website --rule='{SITE}/*=website:80'")
+    installed.user.run("kubectl rollout status deployment/website --timeout=5m")
+
+    for address in map(installed.address, installed.nodes):
+        page, _ = eventually(partial(fetch_https, SITE, address, pebble.root), f"{address} serves {SITE}", 300)
+        assert page == "Hello from the volume"
+        assert fetch_http(SITE, address) == f"302 https://{SITE}/"
+    assert pebble.count_orders() == 1
 
 
 def test_default_node_policy_allows_only_read_only_docker_commands(installed: InstalledCluster) -> None:

@@ -1,12 +1,17 @@
-"""Fills the upstream stand-in with a whole release: source-built programs in the shape of upstream's artifacts."""
+"""Fills the upstream stand-in with a whole release: source-built programs in the shape of upstream's artifacts.
+
+The programs are compiled without our patches, because users who install from upstream do not get those.
+"""
 
 from __future__ import annotations
 
 import io
 import json
+import re
 import shutil
 import subprocess
 import tarfile
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from fnmatch import fnmatchcase
@@ -50,6 +55,7 @@ with which it writes the same sets as upstream's older version.
 """
 DEBIAN_IMAGES = ("debian", "nginx")
 DEBIAN_DIRECTORIES = ("var/lib/dpkg", "usr/share/doc", "usr/share/common-licenses")
+_SUBSTITUTION = re.compile(r"^\[\[trimmed\.[\w-]+\.substitutions\]\]\n.*?(?=^\[|\Z)", re.MULTILINE | re.DOTALL)
 # Linking the kubelet against glibc would recompile most of Kubernetes. This launcher needs glibc in the same way.
 DYNAMIC_LAUNCHER = r"""
 #define _GNU_SOURCE
@@ -74,7 +80,22 @@ def serve_release(directory: Path) -> Iterator[tuple[UpstreamServer, Path]]:
 
 def publish_release(upstream: UpstreamServer) -> dict[str, str]:
     """Serve every upstream image and released file of the default release, and return their digests."""
-    builder = ImageBuilder(source="source")
+    with tempfile.TemporaryDirectory() as directory:
+        return _publish_builds(upstream, create_unpatched_builder(Path(directory)))
+
+
+def create_unpatched_builder(directory: Path) -> ImageBuilder:
+    """Return a builder for a copy of this checkout whose programs from upstream have no patches."""
+    recipes = ImageBuilder(copy_checkout(directory)).recipes
+    pulled = (recipe for recipe in recipes.recipes.values() if recipe.upstream)
+    modules = {binary.module for recipe in pulled for binary in recipe.binaries}
+    for name in modules | {download.module for download in recipes.downloads}:
+        path = recipes.get_module_dir(name) / "module.toml"
+        path.write_text(_SUBSTITUTION.sub("", path.read_text(encoding="utf-8")), encoding="utf-8")
+    return ImageBuilder(directory, source="source")
+
+
+def _publish_builds(upstream: UpstreamServer, builder: ImageBuilder) -> dict[str, str]:
     names = [name for name, recipe in builder.recipes.recipes.items() if recipe.upstream and not recipe.on_demand]
     for name in names:
         is_reviewed = builder.recipes.recipes[name].kind == "static" or name in (*UPSTREAM_PROGRAMS, *DEBIAN_IMAGES)
