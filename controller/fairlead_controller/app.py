@@ -208,7 +208,7 @@ def serve(
         str,
         typer.Option(
             metavar="PROGRAM",
-            help="CNCF Distribution registry binary that serves images to nodes. Default: `registry` in PATH.",
+            help="Binary from the image fairlead/registry that serves images to nodes. Default: `registry` in PATH.",
         ),
     ] = "",
     registry_port: Annotated[int, typer.Option(help="Port of the fleet's image registry.")] = REGISTRY_PORT,

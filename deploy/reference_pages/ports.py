@@ -52,8 +52,8 @@ they can [take over](../guides/lost-server.md) and serve [pushed images](images.
 |---|---|---|---|
 | 7070 | Enrollment, login, detecting a takeover | Nodes, joining servers, users | Token, invitation or single sign-on |
 | 7071 | Agents, API | Nodes, users | Client certificate |
-| 7072 | Registry | Nodes, joining servers | Client certificate, except to pull the agent's image by digest |
-| 7073 | Seed (image cache, copies of pushed images) | Nodes | Client certificate |
+| 7072 | Registry | Nodes, joining servers | Node's client certificate, except to pull the agent's image by digest |
+| 7073 | Seed (image cache, copies of pushed images) | Nodes | Node's client certificate |
 | `--web-port` (optional) | Dashboard, metrics | Browsers, Prometheus | Session or token |
 | `--health-port` (optional) | Plain HTTP health checks | Load balancers, Prometheus | None |
 

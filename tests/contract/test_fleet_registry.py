@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from ipaddress import IPv4Network
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -57,6 +58,7 @@ class RegistryHarness:
             self.port,
             self.address,
             self._issue_credentials,
+            AsyncMock(side_effect="id-n1".__eq__),
         )
 
     def _issue_credentials(self) -> Credentials:

@@ -7,6 +7,9 @@ Each request from the controller cancels the task of the previous one, and a loc
 task either keeps the seed running, or waits and then removes it. Both the start and the removal are delayed, because
 the role can move between nodes while agents reconnect. The end of a session cancels the task and leaves the container
 unchanged.
+
+A seed serves only the nodes that the latest request lists. A former seed gets no more lists, so its container is
+removed long before its cache.
 """
 
 from __future__ import annotations
@@ -27,10 +30,13 @@ from fairlead_agent.runtime.port import EngineUnavailable, RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest
 from fairlead_agent.timeouts import timeout_unless_overloaded
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.images.registry_config import NODE_CHECK_PATH
 from fairlead_wire.protocol.task import Probe, ProbeKind
 
 # Avoids starting a seed that is reassigned within seconds, as when agents reconnect one after another.
 START_DELAY_SECONDS = 5.0
+# Avoids stopping a seed that a restarted controller has not chosen again yet.
+STOP_DELAY_SECONDS = 30.0
 # Preserves the cache of a node that soon becomes the seed again, as after a restart of the agents.
 LINGER_SECONDS = 600.0
 RECONCILE_INTERVAL_SECONDS = 30.0
@@ -81,6 +87,7 @@ class SeedReconciler:
         self._lock = asyncio.Lock()
         self._request = images_pb2.Seeding()
         self._report: images_pb2.SeedReport | None = None
+        self._stop_at: float | None = None
 
     async def reconcile(self, request: images_pb2.Seeding, send_report: SendReport) -> None:
         """Keep the seed running, or remove it after a delay if the request no longer wants it.
@@ -92,10 +99,17 @@ class SeedReconciler:
             self._report = None
         async with self._lock:
             if request.wanted:
+                self._stop_at = None
                 await self._keep_running(request, send_report)
             else:
+                await self._stop_after_delay()
                 await asyncio.sleep(self._linger_seconds)
                 await self._remove_seed(request.lineage)
+
+    async def stop(self) -> None:
+        """Remove the seed's container, retrying until Docker succeeds. The cached images stay."""
+        async with self._lock:
+            await self._remove_container()
 
     async def wait_until_keeping(self) -> Endpoint:
         """Wait until the seed runs as a store for pushed images, and return its endpoint. Raises HostFailure."""
@@ -127,6 +141,7 @@ class SeedReconciler:
                 continue
             except (HostFailure, RuntimeFailure, FairleadError, OSError) as failure:
                 report = images_pb2.SeedReport(reason=str(failure))
+            report.is_restricted = await self._is_restricted(request)
             self._report = report
             if report != last_report:
                 _log.info("status of the seed (a zone's image cache) on this node: %s", report.at or report.reason)
@@ -141,14 +156,16 @@ class SeedReconciler:
                 'this node cannot run a seed (a zone\'s image cache), because "fleet_images" is false in its node '
                 "policy"
             )
+        has_node_list = bool(request.allowed_node_ids)
+        if has_node_list:  # first, because a running seed must get the list even if a later step fails
+            await self._files.write_allowed_nodes(request.allowed_node_ids)
         container = await self._inspect_container()
         if container is None:
             await asyncio.sleep(self._start_delay)
         await self._fetch(request.image)
         digest = await self._files.sync(request)
-        await self._apply_container(
-            seed_container.build_create_body(request.image, str(self._files.directory), digest), container
-        )
+        body = seed_container.build_create_body(request.image, str(self._files.directory), digest, has_node_list)
+        await self._apply_container(body, container)
         await self._wait_until_ready(request)
         return format_seed_address(request)
 
@@ -167,19 +184,48 @@ class SeedReconciler:
 
         Raises HostFailure with the last probe error after the timeout.
         """
-        probe = Probe(
-            ProbeKind.HTTPS,
-            request.address,
-            request.port,
-            "/v2/",
-            authority=self._files.get_path(CA_FILE),
-            certificate=self._files.get_path(CLIENT_CERTIFICATE_FILE),
-        )
+        probe = self._build_probe(request, "/v2/")
         deadline = asyncio.get_running_loop().time() + READY_TIMEOUT_SECONDS
         while not (result := await self._prober.probe(probe)).healthy:
             if asyncio.get_running_loop().time() > deadline:
                 raise HostFailure(f"{result.message.rstrip('.')} (run `docker logs {NAME}` on the node for details)")
             await asyncio.sleep(PROBE_INTERVAL_SECONDS)
+
+    async def _is_restricted(self, request: images_pb2.Seeding) -> bool:
+        """Return false if the running seed ignores the list of nodes, as the registry image of 0.5.0 does."""
+        result = await self._prober.probe(self._build_probe(request, NODE_CHECK_PATH))
+        return result.healthy or not result.responded
+
+    def _build_probe(self, request: images_pb2.Seeding, path: str) -> Probe:
+        return Probe(
+            ProbeKind.HTTPS,
+            request.address,
+            request.port,
+            path,
+            authority=self._files.get_path(CA_FILE),
+            certificate=self._files.get_path(CLIENT_CERTIFICATE_FILE),
+        )
+
+    async def _stop_after_delay(self) -> None:
+        """Remove the container of a former seed. Repeated requests do not extend the delay."""
+        now = asyncio.get_running_loop().time()
+        if self._stop_at is None:
+            self._stop_at = now + min(STOP_DELAY_SECONDS, self._linger_seconds)
+        await asyncio.sleep(self._stop_at - now)
+        await self._remove_container()
+
+    async def _remove_container(self) -> None:
+        while self._files.directory.exists():  # the files are created before the container, and removed after it
+            try:
+                await self._delete_container()
+                return
+            except RuntimeFailure as failure:
+                _log.info("cannot stop the seed (a zone's image cache) on this node, will retry: %s", failure)
+                await asyncio.sleep(RECONCILE_INTERVAL_SECONDS)
+
+    async def _delete_container(self) -> None:
+        if await self._inspect_container() is not None:
+            await self._delete_if_exists(_CONTAINER_PATH, force="true", v="true")
 
     async def _remove_seed(self, lineage: str) -> None:
         """Remove the seed's container, volume and files, retrying until Docker succeeds."""
@@ -187,7 +233,7 @@ class SeedReconciler:
             try:
                 # The files are removed last, so their presence shows that the cleanup may be incomplete.
                 if await self._inspect_container() is not None or self._files.directory.exists():
-                    await self._delete_if_exists(_CONTAINER_PATH, force="true", v="true")
+                    await self._delete_container()
                     while await self._has_unknown_copies(lineage):
                         _log.info("keeping the volume %s: the restored database does not list all its images", VOLUME)
                         await asyncio.sleep(self._linger_seconds)

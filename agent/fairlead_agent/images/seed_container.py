@@ -7,6 +7,7 @@ from typing import Any
 from fairlead_agent.runtime.container_spec import HASH_LABEL
 from fairlead_agent.runtime.port import SEED_LABEL
 from fairlead_wire.images.registry_config import (
+    NODES_FILE_ENV,
     UPSTREAM_CA_ENV,
     UPSTREAM_CERTIFICATE_ENV,
     UPSTREAM_KEY_ENV,
@@ -21,6 +22,8 @@ CONFIG_DIRECTORY = "/seed"
 STORAGE_DIRECTORY = "/var/lib/registry"
 CA_FILE = "authority.crt"
 CONFIG_FILE = "config.json"
+NODES_FILE = "allowed-nodes"
+"""The IDs of the nodes that the seed serves. The registry reads the file for each request."""
 SERVER_CERTIFICATE_FILE, SERVER_KEY_FILE = "server.crt", "server.key"
 """The seed's TLS serving certificate and key."""
 CLIENT_CERTIFICATE_FILE, CLIENT_KEY_FILE = "client.crt", "client.key"
@@ -33,11 +36,11 @@ FILES = RegistryFiles(
 )
 
 
-def build_create_body(image: str, host_directory: str, files_digest: str) -> dict[str, Any]:
+def build_create_body(image: str, host_directory: str, files_digest: str, has_node_list: bool) -> dict[str, Any]:
     """Build the body of Docker's POST /containers/create for the seed registry, the zone's image cache.
 
     `host_directory` contains the seed's certificates and configuration. `files_digest` covers the files that the
-    registry reads only at startup.
+    registry reads only at startup. Without a node list, the seed serves every certificate with a node's role.
     """
     limits = Limits()
     config: dict[str, Any] = {
@@ -66,5 +69,7 @@ def build_create_body(image: str, host_directory: str, files_digest: str) -> dic
             ],
         },
     }
+    if has_node_list:
+        config["Env"].append(f"{NODES_FILE_ENV}={CONFIG_DIRECTORY}/{NODES_FILE}")
     config_hash = compute_digest(to_canonical_json([config, files_digest]).encode())
     return config | {"Labels": {SEED_LABEL: "", HASH_LABEL: config_hash}}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from fairlead_agent.images.seed_container import (
     CLIENT_KEY_FILE,
     CONFIG_FILE,
     FILES,
+    NODES_FILE,
     SERVER_CERTIFICATE_FILE,
     SERVER_KEY_FILE,
 )
@@ -28,6 +29,7 @@ from fairlead_wire.protocol.assignment import CertificateSpec
 from fairlead_wire.protocol.task import compute_digest
 from fairlead_wire.security.identity import build_csr, build_seed_name, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
+from fairlead_wire.util.cancellation import run_shielded
 
 Sign = Callable[[bytes], Awaitable[str]]
 """Sends a DER certificate request to the controller and returns the signed PEM chain. Raises FairleadError."""
@@ -65,6 +67,25 @@ class SeedFiles:
         client_files = {CLIENT_KEY_FILE: identity.key.encode(), CLIENT_CERTIFICATE_FILE: identity.chain.encode()}
         await asyncio.to_thread(self._write_changed_files, server_files | client_files)
         return compute_digest(b"\0".join(content for _, content in sorted(server_files.items())))
+
+    async def write_allowed_nodes(self, node_ids: Sequence[str]) -> None:
+        """Update the list of the nodes that the seed serves. Raises OSError.
+
+        If the list cannot be written, as on a full disk, an outdated list that has a removed node is deleted. The seed
+        then serves no client.
+        """
+        content = "".join(f"{node_id}\n" for node_id in node_ids).encode()
+        path = self.directory / NODES_FILE
+
+        def write() -> None:
+            try:
+                self._write_changed_files({NODES_FILE: content})
+            except OSError:
+                if not set(read_or_empty(path).split()) <= set(content.split()):
+                    path.unlink()
+                raise
+
+        await run_shielded(asyncio.to_thread(write))  # an abandoned write could overwrite a newer list
 
     async def remove(self) -> None:
         """Delete the directory with all seed files."""

@@ -59,6 +59,7 @@ from fairlead_wire.util.cancellation import is_cancelled
 ISSUE_TIMEOUT_SECONDS = 15.0
 _MIN_RECONNECT_SECONDS = 0.05
 _VALIDITY_ERRORS = ("certificate is not yet valid", "certificate has expired")  # BoringSSL's wording
+SEED_STOP_TIMEOUT_SECONDS = 30.0
 _log = logging.getLogger(__name__)
 
 
@@ -259,6 +260,7 @@ class ControllerConnection:
                 if session is None or session.welcome is None:
                     agent_loop.report_removal(failure.message)
                 await self._remove_registry_settings()
+                await self._stop_seed()
         except (RevisionGapError, HostFailure, RuntimeFailure, OSError) as error:
             self._record_failure(error, session)
         except asyncio.CancelledError:
@@ -310,6 +312,14 @@ class ControllerConnection:
                 await self._services.images.remove_registry_settings()
         except HostFailure as failure:
             _log.warning("cannot remove Docker's registry certificates and proxy settings: %s", failure)
+
+    async def _stop_seed(self) -> None:
+        """Stop the seed of a removed node, which gets no more updates of the nodes that it may serve."""
+        try:
+            if self._services.seed is not None:
+                await asyncio.wait_for(self._services.seed.stop(), SEED_STOP_TIMEOUT_SECONDS)
+        except TimeoutError:
+            _log.warning("cannot stop the seed (a zone's image cache), run `docker rm --force fairlead-seed`")
 
     async def _renew_expired(self, identity: Identity) -> Identity:
         """Renew an expired or not yet valid certificate at whichever enrollment listener responds."""

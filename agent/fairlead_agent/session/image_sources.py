@@ -19,6 +19,9 @@ class SeedManager(Protocol):
     async def reconcile(self, request: images_pb2.Seeding, send_report: SendSeedReport) -> None:
         """Keep the seed registry in the requested state, and report its status through `send_report`."""
 
+    async def stop(self) -> None:
+        """Stop the seed registry, but keep its cached images."""
+
 
 class ImageSourcesHandler:
     """Handles the `ImageSources` messages of one session.
@@ -51,6 +54,8 @@ class ImageSourcesHandler:
             self._seed_task = self._replace_task(
                 self._seed_task, self._seed.reconcile(message.seeding, self._send_report)
             )
+        elif self._seed is not None and message.stops_seed:
+            self._seed_task = self._replace_task(self._seed_task, self._seed.stop())
 
     def _replace_task(self, previous: asyncio.Task[None] | None, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Cancel the `previous` asyncio task, if any, and start `work` as a new background task."""

@@ -67,6 +67,13 @@ class ProgressReconciler(Reconciler, Protocol):
         """Return the operation with the current state of its steps."""
 
 
+@dataclass
+class RegistryStatus:
+    """`unrestricted_program` is the path of the registry program if that program serves users and removed nodes."""
+
+    unrestricted_program: str = ""
+
+
 @dataclass(frozen=True)
 class ApiDependencies:
     """The interfaces through which API services use the rest of the controller."""
@@ -102,6 +109,7 @@ class ApiDependencies:
     back_up_to_nodes: Callable[[], Awaitable[str]] | None = None
     """Waits until a holder has a backup of the current database, and returns the failure or an empty string."""
     join_findings: JoinFindings = field(default_factory=JoinFindings)
+    registry_status: RegistryStatus = field(default_factory=RegistryStatus)
     supervisor: Supervisor = field(default_factory=create_supervisor)
     """Restarts the controller's background tasks, and lists those that keep failing."""
     usage_histories: dict[str, UsageHistory] = field(default_factory=dict)

@@ -23,6 +23,7 @@ from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.batches import Batcher
 from fairlead_controller.dispatch.image_sources import build_image_sources
+from fairlead_controller.dispatch.seed_access import SeedAccess, list_allowed_ids
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node
@@ -73,6 +74,7 @@ class SeedRegistry:
         self._is_reachable = is_reachable
         self._notify = notify
         self._background = BackgroundTasks()
+        self.access = SeedAccess(self._background, notify)
         self._endpoints: dict[str, str] = {}
         self._failures: dict[str, str] = {}
         self._seeds: Mapping[str, Seed] = {}
@@ -92,6 +94,7 @@ class SeedRegistry:
         seed = self._seed_nodes.get(self._seeds.get(get_zone(node), NO_SEED).node_id)
         if (
             seed is None
+            or not self.access.is_allowed(node.id)
             or node.id in self._seed_nodes
             or not self._is_eligible(seed.id)
             or rank_by_enrollment(node) < rank_by_enrollment(seed)
@@ -109,6 +112,7 @@ class SeedRegistry:
 
         After a failure, the next candidate replaces the node until the node's next session.
         """
+        self.access.record_report(node_id, report.is_restricted)
         previous = self._endpoints.pop(node_id, ""), self._failures.pop(node_id, "")
         if report.at:
             self._endpoints[node_id] = report.at
@@ -175,11 +179,12 @@ class SeedRegistry:
 
         Nodes with identical sources share one message.
         """
-        registries, proxy, fleet = await self._store.read(
+        registries, proxy, fleet, enrolled = await self._store.read(
             lambda repositories: (
                 repositories.registries.all(),
                 repositories.registries.get_node_proxy(),
                 repositories.fleets.get(),
+                repositories.nodes.all(),
             )
         )
         lineage = fleet.lineage if fleet else ""
@@ -192,10 +197,11 @@ class SeedRegistry:
             seeding_id = node.id if self.is_seed(node) or node.id in self._holder_seeds else ""
             key = seed, seeding_id, self._is_reachable(node.id), node.platform, addresses, spares
             if key not in messages:
-                seeding = self._build_seeding(node, lineage)
+                seeding = self._build_seeding(node, lineage, enrolled)
                 messages[key] = build_image_sources(
                     self._images, node.platform, registries, seed.at, seeding, addresses
                 )
+                messages[key].stops_seed = seeding is None and self._can_decide_role(node)
                 if spares is not None:
                     holders = self._holder_seeds
                     messages[key].spares.CopyFrom(
@@ -215,12 +221,15 @@ class SeedRegistry:
             return (self._images.registry,)
         return self.registry_addresses.list_registries(node.id, self._images.registry)
 
-    def _build_seeding(self, node: Node, lineage: str) -> images_pb2.Seeding | None:
-        """Return the message that starts or stops a node's seed, or None to change nothing."""
-        if not self._images.registry or not self._is_reachable(node.id):
+    def _can_decide_role(self, node: Node) -> bool:
+        """Return whether the controller knows if the node must run a seed, and may change the node."""
+        may_become_holder = self._spare_images is None and _has_pushed_image(self._images.expected.tags)
+        return bool(self._images.registry) and self._is_reachable(node.id) and not may_become_holder
+
+    def _build_seeding(self, node: Node, lineage: str, enrolled: Sequence[Node]) -> images_pb2.Seeding | None:
+        """Return the message that starts or removes a node's seed, or None to keep the seed's volume."""
+        if not self._can_decide_role(node):
             return None
-        if self._spare_images is None and _has_pushed_image(self._images.expected.tags):
-            return None  # any node can still turn out to be a holder
         if not self.is_seed(node):
             # A former holder, such as the node that has taken over, can have the only copy of a lost image.
             has_lost_image = _has_pushed_image(self._images.lost.keys() & self._images.expected.tags)
@@ -232,6 +241,7 @@ class SeedRegistry:
             port=SEED_PORT,
             source=self._list_registries(node)[0],
             keeps_images=self._keeps_images(node),
+            allowed_node_ids=list_allowed_ids(enrolled),
         )
 
     async def _refresh_until_current(self) -> None:
@@ -251,6 +261,7 @@ class SeedRegistry:
         self._seeds = self._choose_seeds(members)
         seed_ids = {seed.node_id for seed in self._seeds.values()}
         self._seed_nodes = {node.id: node for node in members if node.id in seed_ids}
+        self.access.update(members, lambda node: self.is_seed(node) or not self._is_reachable(node.id))
         previous_holders = self._holder_seeds
         self._holder_seeds = {
             node.id: self._endpoints[node.id]

@@ -171,6 +171,9 @@ class SessionRegistry:
         """Return the node that mirrors the fleet's images for each zone that has one."""
         return self.seeds.all()
 
+    def list_unrestricted_seeds(self) -> Collection[str]:
+        return self.seeds.access.list_unrestricted_ids()
+
     def push_assignment(self, node_id: str, request: str = "") -> None:
         """Send the node's newest assignment (its desired state) to its agent, if the agent is connected."""
         if (session := self._sessions.get(node_id)) is not None:

@@ -16,17 +16,25 @@ import os
 import ssl
 import sys
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import structlog
 
 from fairlead_controller.images import exit_with_parent, registry_log
+from fairlead_controller.images.registry_access import NodeCheck, serve_node_checks
 from fairlead_controller.model.security.keys import BACKDATE_SECONDS
 from fairlead_wire.errors import Unreachable
-from fairlead_wire.images.registry_config import OPEN_REPOSITORY_ENV, RegistryFiles, build_registry_config
+from fairlead_wire.images.registry_config import (
+    NODE_CHECK_PATH,
+    NODES_SOCKET_ENV,
+    OPEN_REPOSITORY_ENV,
+    RegistryFiles,
+    build_registry_config,
+)
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.util.memory_file import get_descriptor_path, open_memory_files
 
@@ -49,8 +57,8 @@ class RegistryProcessConfig:
     """The settings of the registry process.
 
     `program` is the CNCF registry binary, and `root` is its storage directory. It listens on `host` and `port`, and
-    nodes reach it at `endpoint` ("HOST:PORT"). `credentials` returns new TLS credentials for each start. Servers
-    without a certificate may pull from `anonymous_repository` by digest.
+    nodes reach it at `endpoint` ("HOST:PORT"). `credentials` returns new TLS credentials for each start. The registry
+    serves the nodes whose IDs `is_enrolled` accepts. Any client may pull from `anonymous_repository` by digest.
     """
 
     program: Path
@@ -59,6 +67,7 @@ class RegistryProcessConfig:
     port: int
     endpoint: str
     credentials: Callable[[], Credentials]
+    is_enrolled: NodeCheck
     anonymous_repository: str = ""
 
 
@@ -67,7 +76,8 @@ class RegistryProcess:
 
     `set_endpoint` is called with `config.endpoint` when the registry responds, and with "" when it exits. Before the
     first of these calls, `set_anonymous_pulls` is called with whether the registry serves clients without a
-    certificate. Only the registry in Fairlead's own images does.
+    certificate. Only the registry in Fairlead's own images does. `set_restricted` is then called with whether the
+    program refuses the certificates of users and removed nodes.
     """
 
     def __init__(
@@ -75,10 +85,12 @@ class RegistryProcess:
         config: RegistryProcessConfig,
         set_endpoint: Callable[[str], None],
         set_anonymous_pulls: Callable[[bool], None] = lambda is_allowed: None,
+        set_restricted: Callable[[bool], None] = lambda is_restricted: None,
     ) -> None:
         self._config = config
         self._set_endpoint = set_endpoint
         self._set_anonymous_pulls = set_anonymous_pulls
+        self._set_restricted = set_restricted
         self._restart_due = asyncio.Event()
 
     def restart(self) -> None:
@@ -87,16 +99,20 @@ class RegistryProcess:
 
     async def run(self) -> None:
         """Run the registry until canceled, and then stop it. Raises `Unreachable` or `OSError` if it fails."""
-        while True:
-            await self._run_once()
-            _log.info("restarting the registry with a new certificate")
+        async with serve_node_checks(self._config.is_enrolled) as nodes_socket:
+            environment = ENVIRONMENT | {NODES_SOCKET_ENV: nodes_socket}
+            if self._config.anonymous_repository:
+                environment[OPEN_REPOSITORY_ENV] = self._config.anonymous_repository
+            while True:
+                await self._run_once(environment)
+                _log.info("restarting the registry with a new certificate")
 
-    async def _run_once(self) -> None:
+    async def _run_once(self, environment: Mapping[str, str]) -> None:
         """Run the registry until it needs a new certificate."""
         self._restart_due.clear()
         issued_at = time.time()
         credentials = self._config.credentials()
-        async with self._start_process(credentials) as process:
+        async with self._start_process(credentials, environment) as process:
             readiness_task = asyncio.create_task(self._announce_when_ready(credentials))
             exit_task = asyncio.create_task(process.wait())
             renewal_task = asyncio.create_task(wait_for_renewal(issued_at, time.time))
@@ -123,12 +139,16 @@ class RegistryProcess:
                 _log.error("registry is not responding", at=f"{address[0]}:{address[1]}")
                 started_at = time.monotonic()
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
-        self._set_anonymous_pulls(await asyncio.to_thread(_allows_anonymous_access, address, credentials.authority))
+        is_served = partial(_is_served_anonymously, address, credentials.authority)
+        self._set_anonymous_pulls(await is_served("/v2/"))
+        self._set_restricted(await is_served(NODE_CHECK_PATH))
         _log.info("registry is ready", at=self._config.endpoint)
         self._set_endpoint(self._config.endpoint)
 
     @asynccontextmanager
-    async def _start_process(self, credentials: Credentials) -> AsyncIterator[asyncio.subprocess.Process]:
+    async def _start_process(
+        self, credentials: Credentials, environment: Mapping[str, str]
+    ) -> AsyncIterator[asyncio.subprocess.Process]:
         """Start the registry process and stop it at the end of the block. Raises `OSError`.
 
         The event loop's thread must start the process, because the parent-death signal is sent when the creating thread
@@ -141,7 +161,7 @@ class RegistryProcess:
             document = build_registry_config(paths, _format_listen_address(self._config), os.urandom(16).hex())
             with open_memory_files(configuration=document) as config_files:
                 process = await self._spawn_process(
-                    config_files["configuration"], (*files.values(), *config_files.values())
+                    config_files["configuration"], (*files.values(), *config_files.values()), environment
                 )
         log_tasks = [
             asyncio.create_task(registry_log.forward_stream(stream)) for stream in (process.stdout, process.stderr)
@@ -154,7 +174,9 @@ class RegistryProcess:
             for task in log_tasks:
                 task.cancel()
 
-    async def _spawn_process(self, config_descriptor: int, descriptors: tuple[int, ...]) -> asyncio.subprocess.Process:
+    async def _spawn_process(
+        self, config_descriptor: int, descriptors: tuple[int, ...], environment: Mapping[str, str]
+    ) -> asyncio.subprocess.Process:
         """Spawn the registry through the `exit_with_parent` wrapper."""
         arguments = [
             str(os.getpid()),
@@ -169,8 +191,7 @@ class RegistryProcess:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
             pass_fds=descriptors,
-            env=ENVIRONMENT
-            | ({OPEN_REPOSITORY_ENV: repository} if (repository := self._config.anonymous_repository) else {}),
+            env=environment,
             cwd="/",
             start_new_session=True,  # the controller handles Ctrl-C and stops the registry
         )
@@ -203,16 +224,27 @@ async def _is_registry_serving(address: tuple[str, int], credentials: Credential
         writer.transport.abort()
 
 
-def _allows_anonymous_access(address: tuple[str, int], ca_certificate: bytes) -> bool:
-    """Return whether the registry serves a client that has no certificate. Blocks."""
+async def _is_served_anonymously(address: tuple[str, int], ca_certificate: bytes, path: str) -> bool:
+    """Return whether the registry serves a path to a client that has no certificate. A timeout is not a refusal."""
+    while True:
+        try:
+            return await asyncio.to_thread(_request_anonymously, address, ca_certificate, path)
+        except TimeoutError:
+            _log.error("registry is not responding", at=f"{address[0]}:{address[1]}")
+
+
+def _request_anonymously(address: tuple[str, int], ca_certificate: bytes, path: str) -> bool:
+    """Return whether a request without a client certificate succeeds. Blocks, and raises `TimeoutError`."""
     context = ssl.create_default_context(cadata=ca_certificate.decode())
     context.check_hostname = False  # the whole certificate has just been compared
     connection = http.client.HTTPSConnection(
         *_get_connect_address(address), context=context, timeout=HANDSHAKE_TIMEOUT_SECONDS
     )
     try:
-        connection.request("GET", "/v2/")
+        connection.request("GET", path)
         return connection.getresponse().status == http.client.OK
+    except TimeoutError:
+        raise
     except (OSError, http.client.HTTPException):
         return False
     finally:

@@ -4,29 +4,23 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fairlead_controller.api.dependencies import get_agent_image
+from fairlead_controller.api.dependencies import ApiDependencies, get_agent_image
 from fairlead_controller.dispatch.endpoints import EndpointPublisher
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.registry_process import RegistryProcess, RegistryProcessConfig
 from fairlead_controller.pki.fleet_ca import issue_registry_certificate
-from fairlead_controller.pki.fleet_trust import FleetTrustCache
 from fairlead_controller.pki.signing import IssueStamp
 from fairlead_controller.wiring.config import ServeConfig, format_endpoint
-from fairlead_controller.wiring.ports import Clock
 from fairlead_wire.images.references import get_repository
 from fairlead_wire.security.channels import Credentials
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 
 def build_registry_process(
-    config: ServeConfig,
-    program: Path,
-    images: StoredImages,
-    trust: FleetTrustCache,
-    endpoints: EndpointPublisher,
-    clock: Clock,
+    config: ServeConfig, program: Path, images: StoredImages, endpoints: EndpointPublisher, deps: ApiDependencies
 ) -> RegistryProcess:
     """Return the registry process, which restarts when the fleet CA changes or the fleet gets a new address."""
+    trust = deps.fleet_trust
     certified_hosts: set[str] = set()
 
     def issue_credentials() -> Credentials:
@@ -34,7 +28,7 @@ def build_registry_process(
         assert endpoints.fleet is not None
         key = generate_key()
         hosts = endpoints.registry_hosts
-        stamp = IssueStamp.generate(clock)
+        stamp = IssueStamp.generate(deps.clock)
         certified_hosts.clear()
         certified_hosts.update(hosts)
         chain = issue_registry_certificate(trust.current.serving, endpoints.fleet.id, hosts, key.public_key(), stamp)
@@ -53,11 +47,25 @@ def build_registry_process(
         elif images.registry:
             images.set_registry_endpoint(get_address())
 
+    async def is_enrolled(node_id: str) -> bool:
+        node = await deps.store.get_node(node_id)
+        return node is not None and not node.revoked
+
+    def set_restricted(is_restricted: bool) -> None:
+        deps.registry_status.unrestricted_program = "" if is_restricted else str(program)
+
     repository = get_repository(get_agent_image())
     settings = RegistryProcessConfig(
-        program, images.directory, config.listen, config.registry_port, get_address(), issue_credentials, repository
+        program,
+        images.directory,
+        config.listen,
+        config.registry_port,
+        get_address(),
+        issue_credentials,
+        is_enrolled,
+        repository,
     )
-    registry = RegistryProcess(settings, announce_registry, images.set_anonymous_pulls)
+    registry = RegistryProcess(settings, announce_registry, images.set_anonymous_pulls, set_restricted)
     trust.on_ca_change(lambda _: registry.restart())
     endpoints.on_change(follow_endpoints)
     return registry

@@ -241,7 +241,7 @@ async def _run_leader(
             tasks.supervise("back up to nodes", node_backups.run)
             tasks.supervise("detect a takeover", partial(fencing.watch_holders, sessions))
         if config.registry is not None:
-            registry = build_registry_process(config, config.registry, images, trust, endpoints, clock)
+            registry = build_registry_process(config, config.registry, images, endpoints, subsystems.deps)
             tasks.supervise("registry", registry.run)
         yield listeners
 

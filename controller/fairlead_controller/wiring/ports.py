@@ -126,6 +126,10 @@ class Sessions(Protocol):
         """Return the node that mirrors the fleet's images for each zone that has one."""
         ...
 
+    def list_unrestricted_seeds(self) -> Collection[str]:
+        """Return the IDs of the nodes whose seeds also serve users or removed nodes."""
+        ...
+
     def push_assignment(self, node_id: str, request: str = "") -> None:
         """Send the node's changed assignment to its agent, if the agent is connected.
 

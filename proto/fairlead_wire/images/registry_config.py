@@ -17,11 +17,22 @@ UPSTREAM_KEY_ENV = "FAIRLEAD_UPSTREAM_KEY"
 (deploy/images/go/registry/upstream.go).
 """
 OPEN_REPOSITORY_ENV = "FAIRLEAD_OPEN_REPOSITORY"
-"""Environment variable that names the one repository that is served without a client certificate, by digest only
-(deploy/images/go/registry/anonymous_pulls.go).
+"""Environment variable that names the one repository that is served to clients other than nodes, by digest only
+(deploy/images/go/registry/access.go).
 
 An unmodified registry ignores it and serves nothing to such clients.
 """
+NODES_SOCKET_ENV = "FAIRLEAD_NODES_SOCKET"
+"""Environment variable with the Unix socket at which the controller's registry checks the node of each request.
+
+The registry sends one line with the node ID, and serves the request only if the response is `ENROLLED_RESPONSE`
+(deploy/images/go/registry/enrolled_nodes.go).
+"""
+ENROLLED_RESPONSE = b"enrolled"
+NODES_FILE_ENV = "FAIRLEAD_NODES_FILE"
+"""Environment variable with the path of a file that lists the IDs of the nodes that a seed serves, one per line."""
+NODE_CHECK_PATH = "/fairlead/checks-nodes"
+"""Returns 200 only if the registry enforces one of these two variables. Other registry programs ignore them."""
 CACHE_TTL_HOURS = 7 * 24
 """How long a pull-through cache keeps an image. This equals the time for which a node keeps an unused image."""
 

@@ -56,6 +56,9 @@ class FakeSeed:
             await send_report(images_pb2.SeedReport(at=self.address))
         await asyncio.Event().wait()
 
+    async def stop(self) -> None:
+        pass
+
     async def find_storage(self) -> SeedStorage:
         return self.storage
 

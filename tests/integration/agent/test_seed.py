@@ -28,6 +28,10 @@ class FakeSeed:
 
     started: list[images_pb2.Seeding] = field(default_factory=list)
     stopped: list[images_pb2.Seeding] = field(default_factory=list)
+    stop_requested: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def stop(self) -> None:
+        self.stop_requested.set()
 
     async def reconcile(self, request: images_pb2.Seeding, send_report: SendSeedReport) -> None:
         self.started.append(request)
@@ -57,6 +61,20 @@ async def test_latest_seeding_request_wins_and_an_absent_one_is_ignored(tmp_path
         await controller.until(lambda: len(session.seed_reports) == 2)
         assert seed.started == [SEEDING_REQUEST, images_pb2.Seeding()]
         assert seed.stopped == [SEEDING_REQUEST]
+
+
+async def test_seed_stops_on_request(tmp_path: Path) -> None:
+    controller, seed = FakeController(), FakeSeed()
+    async with (
+        run_fake_controller(controller),
+        run_connected_agent(controller.enrollment_endpoint, tmp_path, token=controller.token(), seed=seed),
+    ):
+        session = await controller.until_session()
+        session.send(image_sources=make_image_sources(SEEDING_REQUEST))
+        await controller.until(lambda: session.seed_reports)
+        assert not seed.stop_requested.is_set()
+        session.send(image_sources=images_pb2.ImageSources(stops_seed=True))
+        await asyncio.wait_for(seed.stop_requested.wait(), 30)
 
 
 async def test_seed_state_is_reported_in_each_session(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -27,12 +27,14 @@ from fairlead_cli.images.upload import ImageUpload, UploadResult, upload_images
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_controller.images.manifests import OCI_MANIFEST_TYPE
 from fairlead_testing.certificates import FleetCa
+from fairlead_testing.controller.fake_agent import enroll
 from fairlead_testing.controller.process import ControllerProcess, has_exited, list_child_pids, wait_until
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, compute_digest
 from fairlead_testing.images.registry_binary import extract_registry_binary, open_tls_context, send_https_request
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.protocol.facts import Facts
 from fairlead_wire.security.channels import Credentials
-from fairlead_wire.security.identity import Role
+from fairlead_wire.security.identity import Role, generate_key
 
 pytestmark = pytest.mark.engine  # the registry program comes from its image
 
@@ -56,8 +58,13 @@ def running(controller: ControllerProcess) -> ControllerProcess:
 
 
 @pytest.fixture
-def client(running: ControllerProcess, tmp_path: Path) -> Iterator[ssl.SSLContext]:
-    with open_tls_context(tmp_path / "client", running.credentials()) as context:
+async def client(running: ControllerProcess, tmp_path: Path) -> AsyncIterator[ssl.SSLContext]:
+    """The TLS context of an enrolled node."""
+    async with running.channel() as channel:
+        tokens: Any = nodes_pb2_grpc.TokenServiceStub(channel)
+        token = await tokens.CreateToken(nodes_pb2.CreateTokenRequest(), timeout=20)
+    _, credentials, _ = await enroll(f"{running.host}:{running.enroll_port}", token.secret, Facts("n1"), generate_key())
+    with open_tls_context(tmp_path / "client", credentials) as context:
         yield context
 
 
@@ -191,8 +198,9 @@ def test_registry_key_and_config_exist_only_in_memory(running: ControllerProcess
     arguments = process.joinpath("cmdline").read_bytes().split(b"\0")
     assert arguments[:2] == [b"registry", b"serve"]
     environment = process.joinpath("environ").read_bytes().split(b"\0")
-    assert [entry for entry in environment if not entry.startswith(b"LC_")] == [
+    assert [entry.partition(b"@")[0] for entry in environment if not entry.startswith(b"LC_")] == [
         b"OTEL_TRACES_EXPORTER=none",
+        b"FAIRLEAD_NODES_SOCKET=",
         b"FAIRLEAD_OPEN_REPOSITORY=docker.io/fairlead/agent",
         b"",
     ]

@@ -19,6 +19,7 @@ from fairlead_controller.plan.catalog import REGISTRY_IMAGE
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.controller.fake_agent import AgentSession, FakeAgent
 from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_server
+from fairlead_testing.controller.restartable_controller import wait_until
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_wire.errors import Refused
@@ -64,8 +65,8 @@ class SeedHarness:
             pass
         return message
 
-    async def send_seed_report(self, name: str, at: str = "", reason: str = "") -> None:
-        report = images_pb2.SeedReport(at=at, reason=reason)
+    async def send_seed_report(self, name: str, at: str = "", reason: str = "", is_restricted: bool = False) -> None:
+        report = images_pb2.SeedReport(at=at, reason=reason, is_restricted=is_restricted)
         await self.sessions[name].send(session_pb2.SessionRequest(seed_report=report))
 
     async def request_seed_certificate(self, name: str) -> str:
@@ -140,6 +141,47 @@ async def test_failed_seed_is_reported_and_the_next_node_is_selected() -> None:
         await fleet.wait_for_sources("n1", is_seeding_requested)
 
 
+async def test_seed_gets_the_nodes_that_joined_during_its_start_and_afterward() -> None:
+    async with run_zone("n1", "n2", "n3") as fleet:
+        await fleet.connect("n1")
+        first = await fleet.wait_for_sources("n1", is_seeding_requested)
+        assert first.seeding.allowed_node_ids == ["id-n1", "id-n2", "id-n3"]
+        fleet.enroll("n4", zone="b")
+        await fleet.connect("n4")
+        await fleet.send_seed_report("n1", SEED_REGISTRY, is_restricted=True)
+        await fleet.wait_for_sources("n1", lambda sources: "id-n4" in sources.seeding.allowed_node_ids)
+        fleet.enroll("n5")
+        await fleet.connect("n5")
+        await fleet.wait_for_sources("n1", lambda sources: "id-n5" in sources.seeding.allowed_node_ids)
+        assert not (await fleet.sessions["n5"].image_sources()).seeding.allowed_node_ids
+
+
+async def test_seed_of_an_older_agent_is_listed_until_it_is_restricted() -> None:
+    async with run_zone("n1", "n2", "n3") as fleet:
+        sessions = fleet.server.dispatch.sessions
+        await fleet.connect("n1", "n2", "n3")
+        await fleet.wait_for_sources("n1", is_seeding_requested)
+        await fleet.send_seed_report("n1", SEED_REGISTRY)
+        await fleet.wait_for_sources("n2", includes_seed)
+        assert list(sessions.list_unrestricted_seeds()) == ["id-n1"]
+        await fleet.send_seed_report("n1", SEED_REGISTRY, is_restricted=True)
+        await wait_until(lambda: not sessions.list_unrestricted_seeds())
+
+
+async def test_former_holder_stops_its_seed_but_keeps_the_copy_of_a_lost_image() -> None:
+    async with run_zone("n1", "n2", "n3") as fleet:
+        images = fleet.server.fake_images
+        assert images is not None
+        image = build_fleet_image("docker.io/library/shop:1")
+        images.add_images(image)
+        images.lost = {image.reference: {AMD64: image}}
+        await fleet.connect("n2")
+        assert not (await fleet.sessions["n2"].image_sources()).stops_seed, "the node may still become a holder"
+        await fleet.connect("n1")
+        fleet.server.dispatch.sessions.seeds.set_spare_images({}, ["id-n1", "id-n2"])
+        assert not (await fleet.wait_for_sources("n2", lambda sources: sources.stops_seed)).HasField("seeding")
+
+
 async def test_lost_seed_is_no_longer_announced() -> None:
     async with run_zone("n1", "n2", "n3") as fleet:
         await fleet.connect("n1", "n2", "n3")
@@ -196,7 +238,8 @@ async def test_observe_only_agent_gets_no_seeding_request() -> None:
         fleet.agents["n1"].assigned = Assignment("lab", "n1", 7)
         await fleet.connect("n1", "n2", "n3")
         await fleet.wait_for_sources("n2", is_seeding_requested)
-        assert not (await fleet.sessions["n1"].image_sources()).HasField("seeding")
+        sources = await fleet.sessions["n1"].image_sources()
+        assert (sources.HasField("seeding"), sources.stops_seed) == (False, False)
 
 
 async def test_seed_certificate_is_never_issued_for_the_registry_address() -> None:

@@ -9,14 +9,14 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.effects import HostFailure, ProbeResult
 from fairlead_agent.images.seed import SeedReconciler
-from fairlead_agent.images.seed_container import CA_FILE
+from fairlead_agent.images.seed_container import CA_FILE, NODES_FILE
 from fairlead_agent.images.seed_files import SeedFiles
 from fairlead_agent.runtime.errors import build_api_failure
 from fairlead_agent.runtime.port import EngineUnavailable
@@ -344,6 +344,51 @@ async def test_seed_requested_again_soon_keeps_its_cache(seed: SeedNode) -> None
         await asyncio.sleep(0)
     assert (await seed.reconcile_once()).at == SEED_ADDRESS
     assert len(seed.engine.mutations) == 2
+
+
+def build_request(*node_ids: str) -> images_pb2.Seeding:
+    request = images_pb2.Seeding(allowed_node_ids=node_ids)
+    request.MergeFrom(SEED_REQUEST)
+    return request
+
+
+async def test_running_seed_gets_its_nodes_even_if_its_replacement_fails(seed: SeedNode) -> None:
+    await seed.reconcile_once(build_request("id-n7", "id-n8"))
+    _forbid_image(seed)
+    assert (await seed.reconcile_once(build_request("id-n7"))).at == ""
+    assert seed.read_files()[NODES_FILE] == b"id-n7\n"
+
+
+async def test_full_disk_keeps_no_list_with_a_removed_node(seed: SeedNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    await seed.reconcile_once(build_request("id-n7", "id-n8"))
+    monkeypatch.setattr("fairlead_agent.images.seed_files.write_private", Mock(side_effect=OSError("disk full")))
+    await seed.reconcile_once(build_request("id-n7", "id-n8", "id-n9"))
+    assert seed.read_files()[NODES_FILE] == b"id-n7\nid-n8\n"
+    assert (await seed.reconcile_once(build_request("id-n7"))).at == ""
+    assert NODES_FILE not in seed.read_files()
+
+
+async def test_seed_of_an_older_controller_needs_no_list(seed: SeedNode) -> None:
+    await seed.reconcile_once()
+    assert NODES_FILE not in json.dumps(seed.engine.container)
+
+
+async def test_former_seed_stops_long_before_its_cache_is_deleted(
+    seed: SeedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("fairlead_agent.images.seed.STOP_DELAY_SECONDS", 0.05)
+    await seed.reconcile_once()
+    async with asyncio.timeout(30):
+        while seed.engine.container is not None:  # each push repeats the request
+            async with seed.run_reconciler(images_pb2.Seeding()):
+                await asyncio.sleep(0.001)
+    assert seed.engine.mutations[2:] == ["DELETE /containers/fairlead-seed"]
+
+
+async def test_stopped_seed_keeps_its_volume(seed: SeedNode) -> None:
+    await seed.reconcile_once()
+    await seed.reconciler.stop()
+    assert seed.engine.mutations[2:] == ["DELETE /containers/fairlead-seed"]
 
 
 async def test_interrupted_seed_removal_resumes(tmp_path: Path) -> None:

@@ -141,6 +141,8 @@ class FleetFacts:
     lost_images: Collection[str] = ()
     uncopied_images: UncopiedImages = field(default_factory=UncopiedImages)
     is_refilling: bool = False
+    unrestricted_seed_ids: Collection[str] = ()
+    unrestricted_registry_program: str = ""
     availability: HighAvailabilityStatus = field(default_factory=HighAvailabilityStatus)
     failing_tasks: Sequence[FailingTask] = ()
     destinations: Sequence[Destination] = ()

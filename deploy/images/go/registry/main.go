@@ -18,7 +18,7 @@ import (
 )
 
 func main() {
-	if err := errors.Join(configureUpstreamTLS(), allowAnonymousPulls()); err != nil {
+	if err := errors.Join(configureUpstreamTLS(), restrictAccess()); err != nil {
 		fmt.Fprintln(os.Stderr, "registry:", err)
 		os.Exit(1)
 	}

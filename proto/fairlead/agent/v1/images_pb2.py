@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/images.proto\x12\x11\x66\x61irlead.agent.v1\"h\n\nFleetImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x10\n\x08image_id\x18\x03 \x01(\t\x12\x11\n\tis_public\x18\x04 \x01(\x08\x12\x12\n\nis_deleted\x18\x05 \x01(\x08\"x\n\x0eRegistryAccess\x12\x10\n\x08registry\x18\x01 \x01(\t\x12\x0f\n\x07mirrors\x18\x02 \x03(\t\x12\x10\n\x08username\x18\x03 \x01(\t\x12\x10\n\x08password\x18\x04 \x01(\t\x12\x0c\n\x04pods\x18\x05 \x01(\x08\x12\x11\n\tca_bundle\x18\x06 \x01(\t\"N\n\tHttpProxy\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08username\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x10\n\x08no_proxy\x18\x04 \x03(\t\"\xdf\x02\n\x0cImageSources\x12\x12\n\nregistries\x18\x01 \x03(\t\x12-\n\x06images\x18\x02 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12\x33\n\x08\x61\x63\x63\x65sses\x18\x03 \x03(\x0b\x32!.fairlead.agent.v1.RegistryAccess\x12+\n\x07seeding\x18\x04 \x01(\x0b\x32\x1a.fairlead.agent.v1.Seeding\x12+\n\x05proxy\x18\n \x01(\x0b\x32\x1c.fairlead.agent.v1.HttpProxy\x12.\n\x06spares\x18\x0b \x01(\x0b\x32\x1e.fairlead.agent.v1.SpareImages\x12\x12\n\nrecovering\x18\x0c \x03(\t\x12\x39\n\x12unavailable_images\x18\r \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\"D\n\x0bSpareImages\x12\x12\n\nreferences\x18\x01 \x03(\t\x12\x0f\n\x07holders\x18\x02 \x03(\t\x12\x10\n\x08own_seed\x18\x03 \x01(\t\"-\n\rRequestedBlob\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0c\n\x04size\x18\x02 \x01(\x03\"t\n\x12ImageExportRequest\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12/\n\x05\x62lobs\x18\x02 \x03(\x0b\x32 .fairlead.agent.v1.RequestedBlob\"r\n\x10ImageExportFrame\x12\x0f\n\x05\x66ound\x18\x01 \x01(\tH\x00\x12\x13\n\tfile_size\x18\x02 \x01(\x03H\x00\x12\x0e\n\x04\x64\x61ta\x18\x03 \x01(\x0cH\x00\x12\x0e\n\x04\x64one\x18\x04 \x01(\x08H\x00\x12\x0f\n\x05\x65rror\x18\x05 \x01(\tH\x00\x42\x07\n\x05\x66rame\"~\n\x07Seeding\x12\x0e\n\x06wanted\x18\x01 \x01(\x08\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\x05\x12\x0e\n\x06source\x18\x05 \x01(\t\x12\x14\n\x0ckeeps_images\x18\x06 \x01(\x08\x12\x0f\n\x07lineage\x18\x07 \x01(\t\"(\n\nSeedReport\x12\n\n\x02\x61t\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\" \n\nFindImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"!\n\x0b\x46oundImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"\x12\n\x10SyncImageSources\"\x8f\x01\n\nKeepImages\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12\x16\n\x0e\x65viction_order\x18\x03 \x03(\t\x12\x14\n\x0clost_digests\x18\x04 \x03(\t\x12\x0f\n\x07lineage\x18\x05 \x01(\t\".\n\nKeptImages\x12\x0f\n\x07\x64igests\x18\x01 \x03(\t\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\"\x1f\n\nFetchImage\x12\x11\n\treference\x18\x01 \x01(\tB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/agent/v1/images.proto\x12\x11\x66\x61irlead.agent.v1\"h\n\nFleetImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\t\x12\x10\n\x08image_id\x18\x03 \x01(\t\x12\x11\n\tis_public\x18\x04 \x01(\x08\x12\x12\n\nis_deleted\x18\x05 \x01(\x08\"x\n\x0eRegistryAccess\x12\x10\n\x08registry\x18\x01 \x01(\t\x12\x0f\n\x07mirrors\x18\x02 \x03(\t\x12\x10\n\x08username\x18\x03 \x01(\t\x12\x10\n\x08password\x18\x04 \x01(\t\x12\x0c\n\x04pods\x18\x05 \x01(\x08\x12\x11\n\tca_bundle\x18\x06 \x01(\t\"N\n\tHttpProxy\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x10\n\x08username\x18\x02 \x01(\t\x12\x10\n\x08password\x18\x03 \x01(\t\x12\x10\n\x08no_proxy\x18\x04 \x03(\t\"\xf3\x02\n\x0cImageSources\x12\x12\n\nregistries\x18\x01 \x03(\t\x12-\n\x06images\x18\x02 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12\x33\n\x08\x61\x63\x63\x65sses\x18\x03 \x03(\x0b\x32!.fairlead.agent.v1.RegistryAccess\x12+\n\x07seeding\x18\x04 \x01(\x0b\x32\x1a.fairlead.agent.v1.Seeding\x12+\n\x05proxy\x18\n \x01(\x0b\x32\x1c.fairlead.agent.v1.HttpProxy\x12.\n\x06spares\x18\x0b \x01(\x0b\x32\x1e.fairlead.agent.v1.SpareImages\x12\x12\n\nrecovering\x18\x0c \x03(\t\x12\x39\n\x12unavailable_images\x18\r \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12\x12\n\nstops_seed\x18\x0e \x01(\x08\"D\n\x0bSpareImages\x12\x12\n\nreferences\x18\x01 \x03(\t\x12\x0f\n\x07holders\x18\x02 \x03(\t\x12\x10\n\x08own_seed\x18\x03 \x01(\t\"-\n\rRequestedBlob\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0c\n\x04size\x18\x02 \x01(\x03\"t\n\x12ImageExportRequest\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12/\n\x05\x62lobs\x18\x02 \x03(\x0b\x32 .fairlead.agent.v1.RequestedBlob\"r\n\x10ImageExportFrame\x12\x0f\n\x05\x66ound\x18\x01 \x01(\tH\x00\x12\x13\n\tfile_size\x18\x02 \x01(\x03H\x00\x12\x0e\n\x04\x64\x61ta\x18\x03 \x01(\x0cH\x00\x12\x0e\n\x04\x64one\x18\x04 \x01(\x08H\x00\x12\x0f\n\x05\x65rror\x18\x05 \x01(\tH\x00\x42\x07\n\x05\x66rame\"\x98\x01\n\x07Seeding\x12\x0e\n\x06wanted\x18\x01 \x01(\x08\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\x05\x12\x0e\n\x06source\x18\x05 \x01(\t\x12\x14\n\x0ckeeps_images\x18\x06 \x01(\x08\x12\x0f\n\x07lineage\x18\x07 \x01(\t\x12\x18\n\x10\x61llowed_node_ids\x18\x08 \x03(\t\"?\n\nSeedReport\x12\n\n\x02\x61t\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x15\n\ris_restricted\x18\x03 \x01(\x08\" \n\nFindImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"!\n\x0b\x46oundImages\x12\x12\n\nreferences\x18\x01 \x03(\t\"\x12\n\x10SyncImageSources\"\x8f\x01\n\nKeepImages\x12-\n\x06images\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.FleetImage\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12\x16\n\x0e\x65viction_order\x18\x03 \x03(\t\x12\x14\n\x0clost_digests\x18\x04 \x03(\t\x12\x0f\n\x07lineage\x18\x05 \x01(\t\".\n\nKeptImages\x12\x0f\n\x07\x64igests\x18\x01 \x03(\t\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\"\x1f\n\nFetchImage\x12\x11\n\treference\x18\x01 \x01(\tB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,29 +39,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HTTPPROXY']._serialized_start=281
   _globals['_HTTPPROXY']._serialized_end=359
   _globals['_IMAGESOURCES']._serialized_start=362
-  _globals['_IMAGESOURCES']._serialized_end=713
-  _globals['_SPAREIMAGES']._serialized_start=715
-  _globals['_SPAREIMAGES']._serialized_end=783
-  _globals['_REQUESTEDBLOB']._serialized_start=785
-  _globals['_REQUESTEDBLOB']._serialized_end=830
-  _globals['_IMAGEEXPORTREQUEST']._serialized_start=832
-  _globals['_IMAGEEXPORTREQUEST']._serialized_end=948
-  _globals['_IMAGEEXPORTFRAME']._serialized_start=950
-  _globals['_IMAGEEXPORTFRAME']._serialized_end=1064
-  _globals['_SEEDING']._serialized_start=1066
-  _globals['_SEEDING']._serialized_end=1192
-  _globals['_SEEDREPORT']._serialized_start=1194
-  _globals['_SEEDREPORT']._serialized_end=1234
-  _globals['_FINDIMAGES']._serialized_start=1236
-  _globals['_FINDIMAGES']._serialized_end=1268
-  _globals['_FOUNDIMAGES']._serialized_start=1270
-  _globals['_FOUNDIMAGES']._serialized_end=1303
-  _globals['_SYNCIMAGESOURCES']._serialized_start=1305
-  _globals['_SYNCIMAGESOURCES']._serialized_end=1323
-  _globals['_KEEPIMAGES']._serialized_start=1326
-  _globals['_KEEPIMAGES']._serialized_end=1469
-  _globals['_KEPTIMAGES']._serialized_start=1471
-  _globals['_KEPTIMAGES']._serialized_end=1517
-  _globals['_FETCHIMAGE']._serialized_start=1519
-  _globals['_FETCHIMAGE']._serialized_end=1550
+  _globals['_IMAGESOURCES']._serialized_end=733
+  _globals['_SPAREIMAGES']._serialized_start=735
+  _globals['_SPAREIMAGES']._serialized_end=803
+  _globals['_REQUESTEDBLOB']._serialized_start=805
+  _globals['_REQUESTEDBLOB']._serialized_end=850
+  _globals['_IMAGEEXPORTREQUEST']._serialized_start=852
+  _globals['_IMAGEEXPORTREQUEST']._serialized_end=968
+  _globals['_IMAGEEXPORTFRAME']._serialized_start=970
+  _globals['_IMAGEEXPORTFRAME']._serialized_end=1084
+  _globals['_SEEDING']._serialized_start=1087
+  _globals['_SEEDING']._serialized_end=1239
+  _globals['_SEEDREPORT']._serialized_start=1241
+  _globals['_SEEDREPORT']._serialized_end=1304
+  _globals['_FINDIMAGES']._serialized_start=1306
+  _globals['_FINDIMAGES']._serialized_end=1338
+  _globals['_FOUNDIMAGES']._serialized_start=1340
+  _globals['_FOUNDIMAGES']._serialized_end=1373
+  _globals['_SYNCIMAGESOURCES']._serialized_start=1375
+  _globals['_SYNCIMAGESOURCES']._serialized_end=1393
+  _globals['_KEEPIMAGES']._serialized_start=1396
+  _globals['_KEEPIMAGES']._serialized_end=1539
+  _globals['_KEPTIMAGES']._serialized_start=1541
+  _globals['_KEPTIMAGES']._serialized_end=1587
+  _globals['_FETCHIMAGE']._serialized_start=1589
+  _globals['_FETCHIMAGE']._serialized_end=1620
 # @@protoc_insertion_point(module_scope)

@@ -154,6 +154,9 @@ class ImageSources(_message.Message):
     SPARES_FIELD_NUMBER: _builtins.int
     RECOVERING_FIELD_NUMBER: _builtins.int
     UNAVAILABLE_IMAGES_FIELD_NUMBER: _builtins.int
+    STOPS_SEED_FIELD_NUMBER: _builtins.int
+    stops_seed: _builtins.bool
+    """Whether the node must stop its seed but keep the seed's volume. If true, `seeding` is unset."""
     @_builtins.property
     def registries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The fleet's registry endpoints, nearest first, in the format `HOST:PORT`. Each endpoint serves all of `images`."""
@@ -199,10 +202,11 @@ class ImageSources(_message.Message):
         spares: Global___SpareImages | None = ...,
         recovering: _abc.Iterable[_builtins.str] | None = ...,
         unavailable_images: _abc.Iterable[Global___FleetImage] | None = ...,
+        stops_seed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["proxy", b"proxy", "seeding", b"seeding", "spares", b"spares"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accesses", b"accesses", "images", b"images", "proxy", b"proxy", "recovering", b"recovering", "registries", b"registries", "seeding", b"seeding", "spares", b"spares", "unavailable_images", b"unavailable_images"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accesses", b"accesses", "images", b"images", "proxy", b"proxy", "recovering", b"recovering", "registries", b"registries", "seeding", b"seeding", "spares", b"spares", "stops_seed", b"stops_seed", "unavailable_images", b"unavailable_images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -351,6 +355,7 @@ class Seeding(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     KEEPS_IMAGES_FIELD_NUMBER: _builtins.int
     LINEAGE_FIELD_NUMBER: _builtins.int
+    ALLOWED_NODE_IDS_FIELD_NUMBER: _builtins.int
     wanted: _builtins.bool
     """Whether the node must run a seed. If false, the seed is stopped, and only `lineage` is set."""
     image: _builtins.str
@@ -365,6 +370,10 @@ class Seeding(_message.Message):
     """Whether the seed keeps the pushed images. Its content then expires only through `KeepImages`."""
     lineage: _builtins.str
     """If `wanted` is false, the `KeepImages.lineage` of the controller. Copies that it does not know keep the volume."""
+    @_builtins.property
+    def allowed_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the enrolled nodes. The seed serves no other client. Empty only from controllers up to 0.5.0."""
+
     def __init__(
         self,
         *,
@@ -375,10 +384,11 @@ class Seeding(_message.Message):
         source: _builtins.str = ...,
         keeps_images: _builtins.bool = ...,
         lineage: _builtins.str = ...,
+        allowed_node_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "image", b"image", "keeps_images", b"keeps_images", "lineage", b"lineage", "port", b"port", "source", b"source", "wanted", b"wanted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "allowed_node_ids", b"allowed_node_ids", "image", b"image", "keeps_images", b"keeps_images", "lineage", b"lineage", "port", b"port", "source", b"source", "wanted", b"wanted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -392,19 +402,23 @@ class SeedReport(_message.Message):
 
     AT_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    IS_RESTRICTED_FIELD_NUMBER: _builtins.int
     at: _builtins.str
     """The endpoint of the seed, in the format `HOST:PORT`. Empty if the seed is not serving."""
     reason: _builtins.str
     """The reason that the seed is not serving, in one sentence."""
+    is_restricted: _builtins.bool
+    """Whether the node serves images only to `Seeding.allowed_node_ids`. Also true if no seed is running."""
     def __init__(
         self,
         *,
         at: _builtins.str = ...,
         reason: _builtins.str = ...,
+        is_restricted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "is_restricted", b"is_restricted", "reason", b"reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
