@@ -231,9 +231,11 @@ class Reason(StrEnum):
     IMAGE_NOT_PULLED = auto()
     """The registry does not have the image, denies access, or is unreachable."""
     IMAGE_PINNED = auto()
-    """A cluster needs the image build that the call would delete."""
+    """A cluster or a workload needs the image that the call would delete."""
     IMAGE_QUOTA_EXCEEDED = auto()
     """The image does not fit the tenant's image quota."""
+    IMAGE_USE_UNKNOWN = auto()
+    """No image was deleted, because a cluster cannot be searched for its users, or a restore is not confirmed."""
     PORT_TAKEN = auto()
     """Another container or process uses the port."""
     DISK_FULL = auto()

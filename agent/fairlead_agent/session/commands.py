@@ -12,6 +12,7 @@ from fairlead.agent.v1 import (
     draining_pb2,
     helm_pb2,
     images_pb2,
+    listing_pb2,
     rehearsal_pb2,
     session_pb2,
     snapshots_pb2,
@@ -21,6 +22,7 @@ from fairlead_agent.components.draining import NodeDrainer
 from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.components.listing import ObjectLister
 from fairlead_agent.components.returned_nodes import delete_returned_nodes
+from fairlead_agent.components.workload_images import find_workload_images
 from fairlead_agent.effects import HostFailure, Rebooter
 from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler
 from fairlead_agent.host.copy_store import CopyStore
@@ -28,6 +30,7 @@ from fairlead_agent.http_client import HttpClient
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.pushed_images import PushedImageKeeper
 from fairlead_agent.inspection.response import InspectionResponder
+from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.session import application_commands
@@ -49,6 +52,7 @@ _APPLICATION_COMMANDS = ("summarize_applications", "list_pod_sockets")
 _REPEATED_COMMANDS = (
     "upgrade_agent",
     "list_objects",
+    "find_workload_images",
     "delete_returned_nodes",
     "copy",
     "keep_images",
@@ -119,6 +123,7 @@ class CommandHandlers:
             self._handlers["copy"] = partial(_run_copy_command, copies)
         if apiserver is not None:
             self._handlers["delete_returned_nodes"] = partial(_delete_returned_nodes, apiserver)
+            self._handlers["find_workload_images"] = partial(_find_workload_images, apiserver)
             self._handlers["summarize_applications"] = partial(_summarize_applications, apiserver)
         if releases is not None:
             self._handlers["preview_release"] = partial(_preview_release, releases)
@@ -157,6 +162,15 @@ def is_read_only(instruction: session_pb2.Instruction) -> bool:
         return instruction.copy.WhichOneof("action") in ("list", "read")
     reports = ("show_assignment", "list_snapshots", "list_objects", "find_images", "inspect_host")
     return kind in (*reports, *_APPLICATION_COMMANDS)
+
+
+async def _find_workload_images(apiserver: HttpClient, command: ControllerCommand) -> Result:
+    """Return those of the requested images that the cluster can start."""
+    names = set(command.instruction.find_workload_images.names)
+    found = await find_workload_images(KubernetesApi(apiserver), names.__contains__)
+    if not found.is_complete:  # The controller then tries another node.
+        raise HostFailure(found.failure)
+    return Result(workload_images=to_message(found, listing_pb2.WorkloadImages))
 
 
 async def _show_assignment(command: ControllerCommand) -> Result:
@@ -257,7 +271,8 @@ def _build_verification_handlers(
         preview = None
         if request.HasField("reconciliation"):
             settings = from_message(request.reconciliation, Reconciliation)
-            preview = PreviewRequest(settings, assignment.objects, request.encryption_config)
+            repositories = frozenset(request.image_repositories)
+            preview = PreviewRequest(settings, assignment.objects, request.encryption_config, repositories)
         comparison = await verifier.compare(request.name, request.sha256, assignment.tasks, preview)
         return Result(comparison=to_message(comparison, verification_pb2.SnapshotComparison))
 

@@ -9,8 +9,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 
 from fairlead_agent.components.restore.objects import RestoredObjects
+from fairlead_agent.components.workload_images import find_workload_images
 from fairlead_agent.effects import HostFailure, SnapshotDamaged
 from fairlead_agent.http_client import HttpClient, extract_error_message
+from fairlead_agent.kubernetes.client import KubernetesApi
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.timeouts import scale_timeout
 from fairlead_agent.verification.capacity import choose_memory_limits, measure_capacity
@@ -21,6 +23,8 @@ from fairlead_agent.verification.object_reader import ObjectReader
 from fairlead_agent.verification.rehearsal import run_rehearsal
 from fairlead_agent.verification.sandbox import Sandbox
 from fairlead_agent.verification.tasks import APISERVER, ETCD, get_key_prefix
+from fairlead_wire.images.references import get_repository
+from fairlead_wire.images.tenant_names import is_tenant_image
 from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.assignment import ObjectSpec
 from fairlead_wire.protocol.task import TaskSpec
@@ -31,6 +35,7 @@ from fairlead_wire.protocol.verification import (
     SnapshotComparison,
     VerificationReport,
 )
+from fairlead_wire.protocol.workload_images import WorkloadImages
 
 TIMEOUT_SECONDS = 840.0
 """The limit for one instruction, including the download. It allows for a snapshot of several gigabytes."""
@@ -51,6 +56,11 @@ class PreviewRequest:
     settings: Reconciliation
     objects: tuple[ObjectSpec, ...]
     encryption_config: bytes = field(repr=False)
+    image_repositories: frozenset[str] = frozenset()
+
+    def is_fleet_image(self, name: str) -> bool:
+        """Return whether an image can be from the fleet's registry."""
+        return is_tenant_image(name) or get_repository(name) in self.image_repositories
 
 
 class SnapshotVerifier:
@@ -173,10 +183,14 @@ class SnapshotVerifier:
             limits = choose_memory_limits(measure_capacity(path.parent), path.stat().st_size, with_apiserver=True)
             client = await self._sandbox.start_apiserver(apiserver, limits.apiserver_bytes, request.encryption_config)
             await self._sandbox.wait_until(ObjectReader(client, 0, self._sandbox.wait_until).is_discovery_complete)
+            images = await find_workload_images(KubernetesApi(client), request.is_fleet_image)
+            comparison = replace(comparison, workload_images=images)
             objects = RestoredObjects(client, lambda: request.objects)
             comparison = replace(comparison, service_cidr=await objects.read_service_cidr())
             return replace(comparison, effects=await objects.preview(request.settings))
         except (HostFailure, RuntimeFailure, SnapshotUnusable) as failure:
+            if comparison.workload_images == WorkloadImages():
+                comparison = replace(comparison, workload_images=WorkloadImages(failure=str(failure)))
             return replace(
                 comparison, effects=(f"Could not check the Service CIDR and the restored objects: {failure}.",)
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import operator
-from collections.abc import AsyncIterator, Awaitable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -141,10 +141,14 @@ class SnapshotManager:
         return self._copies.read(record)
 
     async def compare(
-        self, record: SnapshotRecord, node_id: str, settings: Reconciliation | None = None
+        self,
+        record: SnapshotRecord,
+        node_id: str,
+        settings: Reconciliation | None = None,
+        image_repositories: Sequence[str] = (),
     ) -> SnapshotComparison:
         """Start a snapshot in a temporary etcd on a control plane node, and compare it with that node's member."""
-        return await self._verifier.compare(record, node_id, settings)
+        return await self._verifier.compare(record, node_id, settings, image_repositories)
 
     async def list_snapshots(self, cluster: str) -> SnapshotList:
         """Update the records from the nodes, and return them. The cluster may have been deleted."""

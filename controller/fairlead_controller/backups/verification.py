@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -91,10 +92,16 @@ class SnapshotVerifier:
             return SnapshotResult(await self.verify(record, principal), tuple(map(str, problems)))
 
     async def compare(
-        self, record: SnapshotRecord, node_id: str, settings: Reconciliation | None = None
+        self,
+        record: SnapshotRecord,
+        node_id: str,
+        settings: Reconciliation | None = None,
+        image_repositories: Sequence[str] = (),
     ) -> SnapshotComparison:
         """Compare a snapshot with a node's etcd member. Raises `FairleadError` if the node cannot."""
-        request = verification_pb2.CompareSnapshot(name=record.name, sha256=record.snapshot.sha256)
+        request = verification_pb2.CompareSnapshot(
+            name=record.name, sha256=record.snapshot.sha256, image_repositories=image_repositories
+        )
         if settings is not None:
             request.reconciliation.CopyFrom(to_message(settings, actions_pb2.Reconciliation))
             request.encryption_config = await self._deps.store.read(

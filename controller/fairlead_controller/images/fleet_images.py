@@ -21,7 +21,14 @@ from fairlead_controller.images.image_files import ImageFiles
 from fairlead_controller.images.installed_packages import read_debian_packages
 from fairlead_controller.images.lost_images import merge_images, select_lost
 from fairlead_controller.images.manifests import build_fleet_image, parse_manifest
-from fairlead_controller.images.tag_changes import TagChanges, plan_deletion, plan_expiry, plan_prune, plan_put
+from fairlead_controller.images.tag_changes import (
+    TagChanges,
+    plan_deletion,
+    plan_expiry,
+    plan_prune,
+    plan_put,
+    plan_renewal,
+)
 from fairlead_controller.images.tags import StoredTag, TagStore
 from fairlead_controller.model.fleet_image import (
     DeletionResult,
@@ -35,6 +42,7 @@ from fairlead_controller.model.fleet_image import (
 from fairlead_wire.images.debian_packages import DebianPackage
 from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.images.names import parse_image_name
+from fairlead_wire.images.tenant_names import is_tenant_image
 from fairlead_wire.util.cancellation import run_shielded
 from fairlead_wire.util.supervisor import delay_first_round
 
@@ -48,8 +56,15 @@ BLOB_GRACE_SECONDS = 3600.0
 BUILD_GRACE_SECONDS = 3600.0
 GC_INTERVAL_SECONDS = 3600.0
 
+SelectUnused = Callable[[TaggedImages], Awaitable[Set[str]]]
+"""Returns the references of those builds that no workload can start."""
+
 
 async def _read_no_pins() -> Set[str]:
+    return frozenset()
+
+
+async def _select_no_builds(builds: TaggedImages) -> Set[str]:
     return frozenset()
 
 
@@ -89,10 +104,13 @@ class StoredImages:
         self._callbacks: list[Callable[[], None]] = []
         self._lock = asyncio.Lock()
 
-    async def open(self, recorded: TaggedImages | None = None) -> None:
-        """Delete partial uploads, load the images, and compare them with the database's. Raises `FairleadError`."""
+    async def open(self, recorded: TaggedImages | None = None, deleted: Mapping[str, float] | None = None) -> None:
+        """Delete partial uploads, load the images, and compare them with the database's. Raises `FairleadError`.
+
+        `deleted` has the time of each deletion that the database lists.
+        """
         await self._blobs.run_in_thread(self._blobs.clear_incoming)
-        await self._blobs.run_in_thread(self.deleted_tags.load)
+        await self._blobs.run_in_thread(self.deleted_tags.load, deleted or {})
         tags = await self._blobs.run_in_thread(self._files.load_tags)
         listed = {name: images for name, images in (recorded or {}).items() if not self._links.is_deleted(name)}
         await self._set_tags(tags, listed)
@@ -210,7 +228,8 @@ class StoredImages:
         parsed = parse_manifest(manifest)
         for existing in self.get_platform_images(name).values():
             if existing.digest == parsed.digest and existing.platform not in self.lost.get(name, ()):
-                return existing
+                await self.renew(name)
+                return self.get_platform_images(name).get(existing.platform, existing)
         config = await self._blobs.run_in_thread(self._files.read_config, parsed)
         image = build_fleet_image(name, parsed, self._now(), config)
         await self._blobs.run_in_thread(self._blobs.write, manifest, parsed.digest)
@@ -218,6 +237,11 @@ class StoredImages:
         if self.lost:
             await self.restore_complete_images()
         return self.get_platform_images(name).get(image.platform, image)
+
+    async def renew(self, reference: str) -> None:
+        # The push time of any other image is the evidence of its build's age.
+        if is_tenant_image(reference):
+            await self._apply_changes(lambda: plan_renewal(self.expected, reference, self._now()))
 
     async def delete(self, deletion: ImageDeletion) -> DeletionResult:
         deletion = replace(deletion, reference=str(parse_image_name(deletion.reference)))
@@ -236,25 +260,27 @@ class StoredImages:
         recovered = {digest for images in self.lost.values() for image in images.values() for digest in image.blobs}
         await self._delete_unused(digests - recovered, grace_seconds=-math.inf)
 
-    async def collect_garbage(self) -> int:
+    async def collect_garbage(self, select_unused: SelectUnused = _select_no_builds) -> int:
         """Delete the superseded builds and the blobs that nothing needs, and return the bytes freed.
 
-        Raises `FairleadError`.
+        Without `select_unused`, all builds stay. Raises `FairleadError`.
         """
         before = self._now() - BUILD_GRACE_SECONDS
         pinned = await self._read_pinned_builds()
-        await self._apply_changes(
-            lambda: plan_expiry(
-                self.expected, {name: tag.written_at for name, tag in self._tags.items()}, before, pinned
-            )
-        )
+
+        def list_expired() -> tuple[str, ...]:
+            written_at = {name: tag.written_at for name, tag in self._tags.items()}
+            return plan_expiry(self.expected, written_at, before, pinned).removed
+
+        unused = await select_unused({name: self.expected.builds[name] for name in list_expired()})
+        await self._apply_changes(lambda: TagChanges(removed=tuple(name for name in list_expired() if name in unused)))
         return await self._delete_unused(None)
 
-    async def collect_garbage_forever(self) -> None:
+    async def collect_garbage_forever(self, select_unused: SelectUnused) -> None:
         """Delete unused blobs every hour until canceled."""
         await delay_first_round(FIRST_COLLECTION_SECONDS)
         while True:
-            if freed := await self.collect_garbage():
+            if freed := await self.collect_garbage(select_unused):
                 _log.info("deleted unused image blobs", bytes=freed)
             await asyncio.sleep(GC_INTERVAL_SECONDS)
 

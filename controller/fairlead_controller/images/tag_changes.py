@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from fairlead_controller.model.fleet_image import (
     FleetImage,
@@ -25,6 +25,18 @@ class TagChanges:
     written: Mapping[str, PlatformImages] = field(default_factory=dict)
     removed: tuple[str, ...] = ()
     kept_builds: tuple[str, ...] = ()
+
+
+def apply_changes(inventory: ImageInventory, changes: TagChanges) -> ImageInventory:
+    """Return the registry as it would be after the changes."""
+    stored = {**inventory.stored, **changes.written}
+    return ImageInventory({name: images for name, images in stored.items() if name not in changes.removed})
+
+
+def plan_renewal(inventory: ImageInventory, reference: str, now: float) -> TagChanges:
+    """Return the changes that set the push time of a tag, if the tag exists."""
+    images = {platform: replace(image, put_at=now) for platform, image in inventory.tags.get(reference, {}).items()}
+    return TagChanges({reference: images}) if images else TagChanges()
 
 
 def plan_put(inventory: ImageInventory, image: FleetImage) -> TagChanges:

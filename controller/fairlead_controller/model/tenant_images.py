@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Set
-from typing import Any, Protocol
+from collections.abc import Iterable, Iterator, Set
+from typing import Protocol
 
-from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages, list_builds
-from fairlead_wire.images.build_tags import strip_build_tag
-from fairlead_wire.images.references import get_repository, normalize_reference
-from fairlead_wire.images.tenant_names import format_tenant_prefix, strip_registry_address
+from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
+from fairlead_wire.images.tenant_names import format_tenant_prefix
 
 MAX_IMAGES = 100
 """Per tenant. A tag needs almost no disk space, but every agent receives the list of all images."""
@@ -75,44 +73,6 @@ def select_recent_tags(tags: TaggedImages, now: float) -> set[str]:
     return {name for name, images in tags.items() if now - _get_push_time(images) < MIN_AGE_SECONDS}
 
 
-def list_pins(tags: TaggedImages) -> set[str]:
-    """Return the references that name exactly one version of these images: build tags and "REPOSITORY@DIGEST"."""
-    pins: set[str] = set()
-    for name, images in tags.items():
-        pins.update(list_builds(name, images))
-        pins.update(f"{get_repository(name)}@{image.digest}" for image in images.values())
-    return pins
-
-
-def format_pin(reference: str) -> str:
-    """Return a pod's image reference in the format of `list_pins`. A runtime ignores the tag before a digest."""
-    name, _, digest = strip_registry_address(reference).partition("@")
-    return f"{get_repository(name)}@{digest}" if digest else name
-
-
-def list_workload_images(workload: Mapping[str, Any]) -> set[str]:
-    """Return the images of a pod, or of the pod template in a workload or a ControllerRevision."""
-    return set(_find_images([workload.get("spec"), workload.get("data")]))
-
-
-def select_used_tags(tags: TaggedImages, references: Iterable[str]) -> set[str]:
-    """Return the tags that the image references of pods name, by tag, build tag or digest."""
-    names = set()
-    digests = set()
-    for reference in map(strip_registry_address, references):
-        name, _, digest = reference.partition("@")
-        if digest:
-            digests.add((get_repository(name), digest))
-        has_tag = ":" in name.rpartition("/")[2]
-        if has_tag or not digest:
-            names.add(strip_build_tag(normalize_reference(name)))
-    return {
-        name
-        for name, images in tags.items()
-        if name in names or any((get_repository(name), image.digest) in digests for image in images.values())
-    }
-
-
 def list_inherited_image_notes(tags: TaggedImages, cluster: str, new_tenants: Iterable[str]) -> Iterator[str]:
     """Yield a plan note for each new tenant that gets the images of a deleted tenant with the same name."""
     for tenant in sorted(new_tenants):
@@ -126,13 +86,3 @@ def list_inherited_image_notes(tags: TaggedImages, cluster: str, new_tenants: It
 
 def _get_push_time(images: PlatformImages) -> float:
     return max(image.put_at for image in images.values())
-
-
-def _find_images(value: object) -> Iterator[str]:
-    if isinstance(value, dict):
-        if isinstance(image := value.get("image"), str):
-            yield image
-        value = list(value.values())
-    if isinstance(value, list):
-        for item in value:
-            yield from _find_images(item)

@@ -12,6 +12,7 @@ from pathlib import Path
 from fairlead_controller.backups.objects.encrypted import Header
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.fleet_state.disk_reserve import DiskReserve, get_default_reserve, read_controller_reserve
+from fairlead_controller.image_recovery.records import open_recorded_images
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.disk_usage import ControllerDisk
 from fairlead_controller.process.image_backups import IMAGES_DIR
@@ -61,7 +62,7 @@ async def open_controller_files(
         read_reserve=read_reserve,
     )
     stack.push_async_callback(images.close)
-    await images.open(await store.read(lambda repositories: repositories.image_records.all()))
+    await open_recorded_images(images, store)
     storages = FleetSnapshotStorages(store, shared.path, fleet_id, key, check_lease, read_reserve)
     stack.callback(storages.close)
     await storages.open()

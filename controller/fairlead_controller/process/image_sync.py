@@ -135,7 +135,10 @@ class ImageSync:
         theirs = _list_tags(remote)
         root = self._layout.repositories_dir
         merge = merge_tags(state.tags, ours, theirs) if self._is_failover else TagMerge((), ())
-        lost = (name for name in theirs if name not in ours and root / name not in self._images.deleted_tags)
+        is_deleted = self._images.deleted_tags.is_deleted_after
+        lost = (
+            name for name, tag in theirs.items() if name not in ours and not is_deleted(root / name, tag.written_at)
+        )
         return TagMerge((*merge.copied, *lost), merge.deleted)
 
     def _merge_links(self, state: _SyncState, index: ImageIndex) -> None:
@@ -149,6 +152,7 @@ class ImageSync:
                 write_link(root / link.path, link.digest, link.written_at)
         for tag_dir in merge.deleted:
             self._check_lease()
+            self._images.deleted_tags.add(root / tag_dir)
             remove_file(root / f"{tag_dir}{_CURRENT_SUFFIX}")
 
     def _read_state(self) -> _SyncState:

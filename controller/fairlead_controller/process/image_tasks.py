@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from fairlead_controller.api.actions.prune_images import prune_images_forever
+from fairlead_controller.api.actions.used_images import select_unused_builds
 from fairlead_controller.image_recovery.records import record_images_forever
 from fairlead_controller.image_recovery.refill import RegistryRefill
 from fairlead_controller.images.fleet_images import StoredImages
@@ -29,9 +30,9 @@ def list_image_tasks(images: StoredImages, subsystems: Subsystems, has_standbys:
 
     images_changed = asyncio.Event()
     images.on_change(images_changed.set)
-    yield "list images in the database", partial(record_images_forever, images, deps.store, images_changed)
+    yield "list images in the database", partial(record_images_forever, images, deps.store, deps.clock, images_changed)
     yield "refill the registry", refill
-    yield "delete unused image blobs", images.collect_garbage_forever
+    yield "delete unused image blobs", partial(images.collect_garbage_forever, partial(select_unused_builds, deps))
     yield "delete superseded releases", partial(prune_images_forever, deps)
     if has_standbys:
         announce({})

@@ -10,6 +10,7 @@ import json
 import tarfile
 import zlib
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 import yaml
@@ -50,6 +51,22 @@ def read_charts(spec: ClusterConfig, files: Mapping[str, str]) -> dict[str, str]
     if problems:
         raise Invalid("The Helm charts are invalid.", NEXT_STEP, problems, Reason.SPEC_INVALID)
     return charts
+
+
+def list_chart_texts(chart: Chart) -> Iterator[str]:
+    """Yield the values files of a stored chart, and the files of the chart and of its packed dependencies."""
+    yield from chart.values
+    archives = [chart.archive] if chart.archive else []
+    remaining_bytes = 2 * MAX_UNPACKED_BYTES
+    while archives:
+        with suppress(_InvalidChartError):  # Helm cannot read such a dependency either.
+            unpacked = _decompress(archives.pop(), remaining_bytes)
+            remaining_bytes -= len(unpacked)
+            for path, content in _list_files(unpacked):
+                if path.endswith(".tgz"):
+                    archives.append(base64.b64encode(content).decode())
+                else:
+                    yield content.decode(errors="replace")
 
 
 def _parse_upload(text: str) -> tuple[str, tuple[str, ...]]:

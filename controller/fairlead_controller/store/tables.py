@@ -309,6 +309,15 @@ class ImageRecordRow(Row, table=True):
     record_json: str
 
 
+class DeletedImageTagRow(Row, table=True):
+    """A tag that was deleted on purpose. `id` is its full reference, and `position` orders the deletions."""
+
+    __tablename__ = "deleted_image_tag"
+    id: str = Field(primary_key=True)
+    position: int
+    deleted_at: float
+
+
 class ProxyRow(Row, table=True):
     """The single row with the fleet's HTTP proxy, if the fleet has one."""
 

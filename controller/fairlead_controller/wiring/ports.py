@@ -321,6 +321,10 @@ class FleetImages(Protocol):
         """
         ...
 
+    async def renew(self, reference: str) -> None:
+        """Record a repeated push of a tenant's tag, so that the tag expires later. Raises `FairleadError`."""
+        ...
+
     async def discard_blobs(self, digests: Set[str]) -> None:
         """Delete these blobs without a grace period, unless an image needs them. Raises `FairleadError`."""
         ...
@@ -427,7 +431,11 @@ class Backups(Protocol):
         ...
 
     async def compare(
-        self, record: SnapshotRecord, node_id: str, settings: Reconciliation | None = None
+        self,
+        record: SnapshotRecord,
+        node_id: str,
+        settings: Reconciliation | None = None,
+        image_repositories: Sequence[str] = (),
     ) -> SnapshotComparison:
         """Start a snapshot in a temporary etcd on a control plane node, and compare it with that node's member."""
         ...

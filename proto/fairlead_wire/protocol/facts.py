@@ -70,6 +70,8 @@ class Capability(StrEnum):
     """Local copies for backups, the generations of volume directories, and their digests."""
     WIREGUARD = "wireguard"
     """`network.encryption: wireguard`."""
+    WORKLOAD_IMAGES = "workload-images"
+    """`FindWorkloadImages`, and the images in the result of `CompareSnapshot`."""
     WORKLOAD_READINESS = "workload-readiness"
     """The pseudo-object with which a wave waits for its workloads."""
 

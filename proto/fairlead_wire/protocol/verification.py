@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import TaskSpec
+from fairlead_wire.protocol.workload_images import WorkloadImages
 
 
 @dataclass(frozen=True)
@@ -36,6 +37,7 @@ class SnapshotComparison:
     recreated: tuple[ObjectGroup, ...] = ()
     effects: tuple[str, ...] = ()
     service_cidr: str = ""
+    workload_images: WorkloadImages = field(default_factory=WorkloadImages)
 
 
 @dataclass(frozen=True)

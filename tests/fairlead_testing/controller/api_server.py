@@ -79,7 +79,7 @@ def add_ready_node(server: FleetServer, name: str, **node: Any) -> tuple[Node, C
         drains_nodes=True,
         keeps_addons=True,
         gives_capabilities=True,
-        capabilities=(Capability.NODE_FIREWALL.value,),
+        capabilities=(Capability.NODE_FIREWALL.value, Capability.WORKLOAD_IMAGES.value),
     )
     record = Node(identity, name, facts, enrolled_at=server.clock.now(), **node)
     server.store.now(lambda repositories: repositories.nodes.put(record))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 import grpc
@@ -17,6 +17,7 @@ from fairlead.agent.v1 import draining_pb2, enrollment_pb2, images_pb2, inspecti
 from fairlead.agent.v1.enrollment_pb2_grpc import EnrollmentServiceStub
 from fairlead.agent.v1.session_pb2_grpc import CertificateServiceStub, RelayServiceStub, SessionServiceStub
 from fairlead_testing.agent.fake_host import READY_PODS
+from fairlead_testing.agent.paged_apiserver import PagedApiServer, run_image_search
 from fairlead_wire.protocol.assignment import (
     Assignment,
     Observation,
@@ -189,6 +190,9 @@ class FakeAgent:
     objects: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
     """The Kubernetes objects that it lists, by resource."""
     listing_error: str = ""
+    failing_pages: set[tuple[str, int]] = field(default_factory=set)
+    """The resources and zero-based pages that fail during a search for images."""
+    before_search: Callable[[], Awaitable[object]] = field(default_factory=lambda: partial(asyncio.sleep, 0))
     deprecated_apis: list[listing_pb2.DeprecatedApi] = field(default_factory=list)
     gate: asyncio.Event = field(default_factory=asyncio.Event)
     """Image pulls block while this event is clear."""
@@ -263,7 +267,9 @@ class FakeAgent:
         if instruction.HasField("fetch_image"):
             self.fetched.append(instruction.fetch_image.reference)
             await self.gate.wait()
-        if not instruction.HasField("show_assignment"):
+        if instruction.HasField("find_workload_images"):
+            await session.send(await self._find_workload_images(instruction))
+        elif not instruction.HasField("show_assignment"):
             await session.send(self._build_result(instruction))
 
     def _build_result(self, instruction: session_pb2.Instruction) -> session_pb2.SessionRequest:
@@ -301,6 +307,14 @@ class FakeAgent:
             message = to_message(replace(inspection, holders=holders, stopped=stopped), inspection_pb2.Inspection)
             report = inspection_pb2.InspectionReport(received_ms=now, sent_ms=now, inspection=message)
             result.inspection.CopyFrom(report)
+        return session_pb2.SessionRequest(instruction_result=result)
+
+    async def _find_workload_images(self, instruction: session_pb2.Instruction) -> session_pb2.SessionRequest:
+        """Run the real agent's search on `objects`."""
+        await self.before_search()
+        result = session_pb2.InstructionResult(id=instruction.id, error=self.listing_error)
+        if not self.listing_error:
+            result = await run_image_search(PagedApiServer(self.objects, self.failing_pages), instruction)
         return session_pb2.SessionRequest(instruction_result=result)
 
     def _list_objects(self, query: listing_pb2.ListObjects) -> list[dict[str, Any]]:

@@ -38,6 +38,8 @@ class RestoreAgent(FakeAgent):
     action_states: dict[ActionKind, TaskState] = field(default_factory=dict)
     comparison: SnapshotComparison = field(default_factory=lambda: SnapshotComparison(is_complete=True))
     comparison_count: int = 0
+    image_repositories: list[str] = field(default_factory=list)
+    """Those of the last comparison."""
     failed_checks: tuple[str, ...] = ()
     has_data: bool = True
     has_quorum: bool = True
@@ -66,6 +68,7 @@ class RestoreAgent(FakeAgent):
             request.instruction_result.error = "This agent stores no files."
         if instruction.HasField("compare_snapshot"):
             self.comparison_count += 1
+            self.image_repositories = list(instruction.compare_snapshot.image_repositories)
             comparison = to_message(self.comparison, verification_pb2.SnapshotComparison)
             request.instruction_result.comparison.CopyFrom(comparison)
         return request

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from hashlib import sha256
 
-from fairlead_controller.images.tag_changes import TagChanges, plan_deletion, plan_put
+from fairlead_controller.images.tag_changes import TagChanges, apply_changes, plan_deletion, plan_put
 from fairlead_controller.model.fleet_image import (
     DeletionResult,
     FleetImage,
@@ -69,6 +69,9 @@ class FakeFleetImages:
     async def put(self, reference: str, manifest: bytes) -> FleetImage:
         raise NotImplementedError
 
+    async def renew(self, reference: str) -> None:
+        pass
+
     async def discard_blobs(self, digests: Iterable[str]) -> None:
         raise NotImplementedError
 
@@ -95,8 +98,7 @@ class FakeFleetImages:
         self._notify_listeners()
 
     def _apply_changes(self, changes: TagChanges) -> None:
-        tags = {**self.inventory.stored, **changes.written}
-        self.inventory = ImageInventory({name: tags[name] for name in tags if name not in changes.removed})
+        self.inventory = apply_changes(self.inventory, changes)
 
     def _get_blob_sizes(self) -> dict[str, int]:
         images = (image for images in self.inventory.stored.values() for image in images.values())

@@ -48,6 +48,14 @@ class StoreHarness:
     async def _read_pinned(self) -> set[str]:
         return self.pinned
 
+    async def collect_garbage(self) -> int:
+        """Collect garbage in a fleet without workloads."""
+
+        async def select_all(builds: Mapping[str, object]) -> set[str]:
+            return set(builds)
+
+        return await self.images.collect_garbage(select_all)
+
     async def reopen(self) -> StoredImages:
         """Close and reopen the store, as a restarted controller does."""
         await self.images.close()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from dataclasses import replace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -16,12 +16,15 @@ from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_controller.api.actions.prune_images import prune_expired_images
 from fairlead_controller.image_recovery.holder_images import AGENT_IMAGE, CONTROLLER_IMAGE, list_spare_images
+from fairlead_controller.images import fleet_images
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.plan.rollout import superseded_images
+from fairlead_controller.process.image_tasks import list_image_tasks
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
+from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.images.fleet_images import build_small_image, upload_image
-from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_wire.images.build_tags import add_build_tag, strip_build_tag
 from fairlead_wire.images.platforms import AMD64
 
 pytestmark = pytest.mark.slow
@@ -127,3 +130,51 @@ def test_prune_deletes_what_it_previews(
     beside.do(beside.server.store.write(lambda stored: stored.fleets.put(replace(stored.fleets.get(), restored_at=1))))
     beside.do(prune_expired_images(beside.server.deps))
     assert (fairlead("images", "prune").code != 0, OLD in images.all()) == (True, True)
+
+
+def use_image(agent: FakeAgent, image: str) -> None:
+    pods = [{"metadata": {"name": "job"}, "spec": {"containers": [{"image": name}]}} for name in ("nginx", image)]
+    agent.objects["pods"] = pods
+
+
+def test_prune_keeps_what_a_workload_may_use(beside, fairlead: Run, images: StoredImages, spec, monkeypatch) -> None:
+    agent = beside.agent("lab-1")
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    monkeypatch.setattr(superseded_images, "MIN_AGE_SECONDS", 0)
+    use_image(agent, "fairlead/kubelet:v1.37.1")
+    beside.do(prune_expired_images(beside.server.deps))
+    assert (fairlead("images", "prune", "--yes").code, OLD in images.all()) == (0, True)
+
+    agent.failing_pages = {("pods", 1)}
+    beside.do(prune_expired_images(beside.server.deps))
+    fairlead("images", "prune", "--yes").expect_error("cluster lab")
+    assert OLD in images.all()
+
+
+def test_garbage_collection_keeps_a_superseded_build_that_a_workload_may_use(
+    beside, fairlead: Run, images: StoredImages, spec, monkeypatch
+) -> None:
+    agent = beside.agent("lab-1")
+    assert fairlead("apply", "-f", "cluster.yaml").code == 0
+    first = build_small_image(b"first")
+    build = add_build_tag("docker.io/library/shop:1", [first.image_id])
+    for image in (first, build_small_image(b"second")):
+        beside.do(upload_image(images, "shop:1", image))
+    monkeypatch.setattr(fleet_images, "BUILD_GRACE_SECONDS", -1)
+    monkeypatch.setattr(fleet_images, "delay_first_round", AsyncMock())
+    monkeypatch.setattr(fleet_images, "GC_INTERVAL_SECONDS", None)  # The task fails after its first round.
+    subsystems = Mock(deps=beside.server.deps)
+    collect = dict(list_image_tasks(images, subsystems, has_standbys=False))["delete unused image blobs"]
+
+    def is_kept() -> bool:
+        with pytest.raises(TypeError):
+            beside.do(collect())
+        return build in images.inventory.builds
+
+    use_image(agent, f"192.0.2.10:7072/docker.io/library/shop@{first.digest}")
+    assert is_kept()
+    use_image(agent, "shop:1")
+    agent.failing_pages = {("pods", 1)}
+    assert is_kept()
+    agent.failing_pages = set()
+    assert not is_kept()

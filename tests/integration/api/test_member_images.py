@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import io
 import json
 import os
 import tarfile
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +27,8 @@ from fairlead_controller.api.actions import tenant_images
 from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.fleet_image import PlatformImages
+from fairlead_controller.model.operation import OperationKind
+from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, DISCARDING, HALTED, PhasedOperation
 from fairlead_controller.model.tenant_images import select_recent_tags
 from fairlead_testing.controller.api_server import ThreadedServer, open_user_channel
 from fairlead_testing.controller.cli_runner import SPEC, Run
@@ -32,6 +36,8 @@ from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, compute_digest, upload_image
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.images.build_tags import add_build_tag
+from fairlead_wire.images.layout import StorageLayout
+from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.tenant_names import PRIVATE_LAYER_TRAILER
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.reasons import Reason
@@ -209,7 +215,7 @@ def test_push_deletes_the_oldest_tag_that_no_workload_uses(
     fill_quota(shop)
     agent.objects["replicasets"] = [
         build_workload("shop-staging", f"{SHOP}web:1"),
-        build_workload("blog", f"{SHOP}web:2"),
+        build_workload("blog", f"{BLOG}web:2"),
     ]
     assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
 
@@ -225,6 +231,171 @@ def test_push_deletes_the_oldest_tag_that_no_workload_uses(
     assert refusal.value.reason == Reason.IMAGE_PINNED
     shop.delete(f"{SHOP}web:1", force=True)
     assert shop.push(f"{SHOP}web:5", build_version(5)) == []
+
+
+WEB_1 = f"{SHOP}web:1"
+UNKNOWN = "IMAGE_USE_UNKNOWN"
+
+
+def build_object(**fields: Any) -> dict[str, Any]:
+    return {"metadata": {"namespace": "finance", "name": "ledger"}, **fields}
+
+
+def refuse(call: Any, *arguments: Any) -> str:
+    """Return the reason of a refusal, which must not name anything outside the tenant."""
+    with pytest.raises(Refused) as refusal:
+        call(*arguments)
+    assert not any(word in str(refusal.value) for word in ("finance", "ledger", "lab-1", "other")), refusal.value
+    return refusal.value.reason
+
+
+def expect_no_deletion(beside: ThreadedServer, shop: Member, fairlead: Run, *terms: str) -> None:
+    """Check that a full quota stays as it is, and that an admin's error has these terms."""
+    assert refuse(shop.push, f"{SHOP}web:4", build_version(4)) == UNKNOWN
+    assert refuse(shop.delete, WEB_1) == UNKNOWN
+    fairlead("images", "rm", WEB_1, "--yes").expect_error("--force", *terms)
+    assert list_tags(beside) == ["web:1", "web:2", "web:3"]
+
+
+def add_other_cluster(beside: ThreadedServer, fairlead: Run, spec: Path) -> FakeAgent:
+    other = beside.agent("other-1")
+    spec.with_name("other.yaml").write_text(
+        "{apiVersion: fairlead/v1, kind: Cluster, metadata: {name: other}, spec: {kubernetes: v1.37.2}}"
+    )
+    result = fairlead("apply", "-f", "other.yaml", "--yes")
+    assert result.code == 0, result.err
+    return other
+
+
+def set_phase(beside: ThreadedServer, monkeypatch: pytest.MonkeyPatch, kind: OperationKind, phase: str) -> None:
+    """Show a restore or recovery in the list of clusters, without running it."""
+    phased = PhasedOperation("1", kind, phase, 1.0, 1.0)
+    repository = beside.store(lambda stored: type(stored.clusters))
+    read_all = repository.all
+    monkeypatch.setattr(repository, "all", lambda self: [replace(item, phased=phased) for item in read_all(self)])
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_push_keeps_an_image_that_any_namespace_uses(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent, fairlead: Run
+) -> None:
+    fill_quota(shop)
+    pod = {"containers": [{"image": WEB_1}]}
+    agent.objects["deployments"] = [
+        build_workload("shop", "nginx"),
+        build_workload("blog", "nginx"),
+        build_object(spec={"replicas": 0, "template": {"spec": pod}}),
+    ]
+    assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
+    assert refuse(shop.delete, WEB_1) == Reason.IMAGE_PINNED
+    fairlead("images", "rm", WEB_1, "--yes").expect_error("finance/ledger", "--force")
+    assert fairlead("images", "rm", WEB_1, "--yes", "--force").code == 0
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_push_keeps_an_image_that_another_cluster_may_use(
+    beside: ThreadedServer, shop: Member, fairlead: Run, spec: Path
+) -> None:
+    fill_quota(shop)
+    other = add_other_cluster(beside, fairlead, spec)
+    other.listing_error = "other-1 is overloaded"
+    expect_no_deletion(beside, shop, fairlead, "cluster other", "overloaded")
+    other.listing_error = ""
+    other.objects["cronjobs"] = [build_workload("finance", WEB_1)]
+    assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_push_keeps_the_images_of_manifests_that_a_rollback_applies(shop: Member, fairlead: Run, spec: Path) -> None:
+    fill_quota(shop)
+    for image in (WEB_1, f"{SHOP}web:2"):
+        pod = {"containers": [{"name": "web", "image": image}]}
+        manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": pod}
+        spec.with_name("web.yaml").write_text(json.dumps(manifest))
+        spec.write_text(f"{SPEC}{TENANTS}  manifests: [web.yaml]\n")
+        result = fairlead("apply", "-f", "cluster.yaml", "--yes")
+        assert result.code == 0, result.err
+    assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:3"]
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_nothing_is_deleted_after_a_failed_page_or_with_old_agents(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent, fairlead: Run
+) -> None:
+    fill_quota(shop)
+    agent.objects["pods"] = [build_workload("finance", "nginx"), build_workload("finance", WEB_1)]
+    agent.failing_pages = {("pods", 1)}
+    expect_no_deletion(beside, shop, fairlead, "pods", "500")
+
+    agent.failing_pages = set()
+    node = beside.store(lambda stored: stored.nodes.get_by_name("lab-1"))
+    beside.store(lambda stored: stored.nodes.put(replace(node, facts=replace(node.facts, capabilities=()))))
+    expect_no_deletion(beside, shop, fairlead, "fairlead agents upgrade")
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_nothing_is_deleted_while_a_restore_can_be_undone(
+    beside: ThreadedServer, shop: Member, fairlead: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fill_quota(shop)
+    for kind, phase in ((OperationKind.RESTORE, AWAITING_CONFIRMATION), (OperationKind.RECOVER, HALTED)):
+        set_phase(beside, monkeypatch, kind, phase)
+        expect_no_deletion(beside, shop, fairlead, "fairlead rollout confirm lab")
+    set_phase(beside, monkeypatch, OperationKind.RESTORE, DISCARDING)
+    assert shop.push(f"{SHOP}web:4", build_version(4)) == [WEB_1]
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_nothing_is_deleted_if_a_restore_starts_during_the_search(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fill_quota(shop)
+    agent.before_search = partial(asyncio.to_thread, set_phase, beside, monkeypatch, OperationKind.RESTORE, HALTED)
+    assert refuse(shop.push, f"{SHOP}web:4", build_version(4)) == UNKNOWN
+
+
+@pytest.mark.parametrize("method", ["PutFleetImage", "VerifyFleetImage"])
+def test_repeated_push_makes_a_tag_recent(
+    beside: ThreadedServer, shop: Member, monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    images = beside.server.images
+    with monkeypatch.context() as patch:
+        patch.setattr(images, "_now", lambda: beside.server.clock.now() - 7200)
+        fill_quota(shop)
+    if method == "PutFleetImage":
+        shop.push(WEB_1, build_version(1))
+    else:  # The CLI sends only this request for an unchanged image.
+        shop.call(method, pb.VerifyFleetImageRequest(reference=WEB_1))
+    beside.do(images.open())
+    assert shop.push(f"{SHOP}worker:1", build_version(4)) == [f"{SHOP}web:2"]
+
+
+def test_replaced_image_stays_within_the_quota_while_its_use_is_unknown(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent
+) -> None:
+    agent.listing_error = "lab-1 is overloaded"
+    for number in (1, 2, 3):
+        shop.push(WEB_1, build_version(number))
+    assert refuse(shop.push, WEB_1, build_version(4)) == UNKNOWN
+    assert len(beside.server.images.inventory.builds) == 3
+
+
+def test_push_keeps_a_build_that_an_admin_has_replaced(beside: ThreadedServer, shop: Member, agent: FakeAgent) -> None:
+    shop.push(WEB_1, build_version(1))
+    agent.objects["pods"] = [build_workload("shop", f"{SHOP}web@{build_version(1).digest}")]
+    beside.do(upload_image(beside.server.images, WEB_1, build_version(2)))
+    shop.push(f"{SHOP}worker:1", build_version(3))
+    assert beside.server.images.get_platform_images(add_build_tag(WEB_1, [build_version(1).image_id]))
+    assert refuse(shop.delete, WEB_1) == Reason.IMAGE_PINNED
+
+
+def test_digest_of_several_platforms_keeps_an_image(beside: ThreadedServer, shop: Member, agent: FakeAgent) -> None:
+    shop.push(WEB_1, build_version(1))
+    shop.push(WEB_1, build_version(1, architecture="arm64"))
+    link = StorageLayout(beside.server.images.directory).get_current_link(parse_image_name(WEB_1))
+    agent.objects["pods"] = [build_workload("shop", f"{SHOP}web@{link.read_text()}")]
+    assert refuse(shop.delete, WEB_1) == Reason.IMAGE_PINNED
+    assert refuse(shop.push, WEB_1, build_version(2)) == Reason.IMAGE_PINNED
 
 
 def test_push_keeps_the_tags_of_the_last_hour(beside: ThreadedServer, shop: Member) -> None:

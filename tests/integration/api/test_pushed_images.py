@@ -90,7 +90,7 @@ class Fleet:
 
     async def lose_images(self) -> None:
         images = self.server.images
-        await record_images(images, self.server.store)
+        await record_images(images, self.server.store, self.server.clock)
         shutil.rmtree(images.directory)
         await images.open(self.server.store.now(lambda repositories: repositories.image_records.all()))
 

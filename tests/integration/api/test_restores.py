@@ -5,25 +5,32 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import grpc
 import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2, restores_pb2
+from fairlead.api.v1.images_pb2 import DeleteFleetImageRequest
+from fairlead.api.v1.images_pb2_grpc import ImageServiceStub
 from fairlead.api.v1.restores_pb2_grpc import RestoreServiceStub
 from fairlead_controller.model.backups.snapshot import Verification
+from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_testing.controller.api_server import wait_on_feed
 from fairlead_testing.controller.cluster_client import RUNNING, SUCCEEDED, SUPERSEDED, AdminClient
 from fairlead_testing.controller.fleet_server import FleetServer
 from fairlead_testing.controller.restore_agent import SNAPSHOT, RestorableCluster, build_spec, run_restorable_cluster
+from fairlead_testing.images.fleet_images import build_small_image, upload_image
 from fairlead_wire.protocol.actions import ActionKind
 from fairlead_wire.protocol.task import TaskState
 from fairlead_wire.protocol.verification import ObjectGroup, SnapshotComparison
+from fairlead_wire.protocol.workload_images import WorkloadImage, WorkloadImages
 
 pytestmark = pytest.mark.slow
 
 LAB, FAILED = "clusters/lab", operations_pb2.OPERATION_STATE_FAILED
+TENANT = "lab.fairlead.internal/shop"
 
 
 class RestoreClient(AdminClient):
@@ -107,6 +114,47 @@ async def test_preview_lists_the_losses_and_only_the_preview_compares(
 async def test_preview_reports_that_no_comparison_was_possible(lab: RestorableCluster, anna: RestoreClient) -> None:
     lab.agents["lab-1"].comparison = SnapshotComparison(is_complete=False)
     assert "lab-1" in (await anna.restore(validate_only=True)).preview.changes.unavailable_reason
+
+
+async def test_preview_names_the_images_that_are_gone(lab: RestorableCluster, anna: RestoreClient) -> None:
+    images = lab.server.images
+    kept, deleted = "docker.io/library/shop:2", "docker.io/library/shop:1"
+    for name in (kept, deleted):
+        await upload_image(images, name, build_small_image(name.encode()))
+    await images.delete(ImageDeletion(deleted))
+    gone = [deleted, f"docker.io/library/shop@{build_small_image(deleted.encode()).digest}", f"{TENANT}/web:1"]
+    others = [kept, "docker.io/library/shop:public", f"{TENANT}:latest"]
+    found = WorkloadImages(tuple(map(WorkloadImage, (*gone, *others))), is_complete=True)
+    lab.agents["lab-1"].comparison = SnapshotComparison(workload_images=found)
+
+    preview = (await anna.restore(validate_only=True)).preview
+
+    assert (preview.missing_images, preview.images_unchecked_reason) == (gone, "")
+    assert any(", ".join(gone) in effect for effect in preview.effects)
+    assert lab.agents["lab-1"].image_repositories == ["docker.io/library/shop"]
+
+
+async def test_preview_reports_that_images_were_not_checked(lab: RestorableCluster, anna: RestoreClient) -> None:
+    async def read_reason(**fields: Any) -> str:
+        preview = (await anna.restore(validate_only=True, **fields)).preview
+        assert any(preview.images_unchecked_reason.rstrip(".") in effect for effect in preview.effects)
+        return preview.images_unchecked_reason
+
+    reasons = [await read_reason(), await read_reason(skip_reconciliation=True)]  # The first is an older agent's.
+    lab.agents["lab-1"].comparison = SnapshotComparison(workload_images=WorkloadImages(failure="cannot list pods"))
+    reasons.append(await read_reason())
+    assert len(set(filter(None, reasons))) == 3
+
+
+async def test_images_stay_until_a_restore_is_confirmed(
+    lab: RestorableCluster, anna: RestoreClient, admin: grpc.aio.Channel
+) -> None:
+    await upload_image(lab.server.images, "shop:1", build_small_image(b"ran before the restore"))
+    delete = partial(ImageServiceStub(admin).DeleteFleetImage, DeleteFleetImageRequest(reference="shop:1"))
+    await anna.finish(anna.restore())
+    assert await anna.get_reason(delete()) == "IMAGE_USE_UNKNOWN"
+    await anna.confirm()
+    await delete()
 
 
 async def test_unusable_snapshots_are_refused_before_anything_stops(

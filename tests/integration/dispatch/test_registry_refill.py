@@ -128,7 +128,7 @@ async def lose_images(directory: Path, images: Mapping[str, SmallImage] = IMAGES
     async with run_fleet_server() as server, AsyncExitStack() as stack:
         for name, image in images.items():
             await upload_image(server.images, name, image)
-        await record_images(server.images, server.store)
+        await record_images(server.images, server.store, server.clock)
         shutil.rmtree(server.images.directory)
         await server.images.open(server.store.now(lambda repositories: repositories.image_records.all()))
         assert not server.images.all()

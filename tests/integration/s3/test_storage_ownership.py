@@ -20,6 +20,8 @@ from fairlead_controller.app import main
 from fairlead_controller.backups import controller_backup_names, storages
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.records import SnapshotRecords
+from fairlead_controller.dispatch.image_sources import build_image_sources
+from fairlead_controller.image_recovery.records import record_images
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
@@ -367,3 +369,29 @@ async def test_copy_with_only_new_nodes_deletes_no_snapshot_while_the_original_w
         with nullcontext() if deletes else pytest.raises(Refused):
             await records.delete(record.name, "admin")
         assert (await records.get(record.name) is None) is deletes
+
+
+@pytest.mark.parametrize(("recorded_at", "is_deleted"), [(4e9 + 1, True), (4e9 - 1, False)], ids=["deleted", "pushed"])
+async def test_deleted_tag_survives_a_takeover_unless_s3_has_a_later_push(
+    root: Path, recorded_at: float, is_deleted: bool
+) -> None:
+    data = root / "data"
+    first, second = (f"lab.fairlead.internal/shop/web:{tag}" for tag in "ba")
+    async with lead(data) as files:
+        for name in (first, second):
+            await upload_image(files.images, name, IMAGE)
+        await files.s3_backups.create()
+        for name in (first, second):
+            await files.images.delete(ImageDeletion(name))
+    store = SqliteStore.open_exclusive(data)
+    await record_images(files.images, store, Clock(lambda: recorded_at, os.urandom))
+    await store.close()
+    shutil.rmtree(files.images.directory)  # A takeover has only the database.
+
+    async with lead(data) as files:
+        await files.s3_backups.create()
+        sources = build_image_sources(files.images, "linux/amd64", ())
+        blocked = [image.reference for image in sources.unavailable_images if image.is_deleted]
+        assert (blocked, first in files.images.all()) == (([first, second], False) if is_deleted else ([], True))
+        await upload_image(files.images, first, IMAGE)
+        assert first not in files.images.list_deleted_tags()

@@ -8,6 +8,7 @@ from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -19,7 +20,9 @@ from fairlead_agent.verification import changes, etcd_reader
 from fairlead_agent.verification import verifier as verifier_module
 from fairlead_agent.verification.capacity import MemoryLimits
 from fairlead_agent.verification.sandbox import SCRATCH_DIRECTORY, Sandbox
-from fairlead_agent.verification.verifier import SnapshotVerifier
+from fairlead_agent.verification.verifier import PreviewRequest, SnapshotVerifier
+from fairlead_testing.agent.paged_apiserver import PagedApiServer
+from fairlead_wire.protocol.actions import Reconciliation
 from fairlead_wire.protocol.task import TaskSpec
 from fairlead_wire.protocol.verification import ObjectGroup, SnapshotComparison
 
@@ -124,6 +127,26 @@ async def test_comparison_groups_changes_across_pages_and_skips_noise(monkeypatc
         reverted=(ObjectGroup("pods", 1, ("a/changed",)),),
         recreated=(ObjectGroup("namespaces", 1, ("old",)), ObjectGroup("secrets", 1, ("a/last",))),
     )
+
+
+@pytest.mark.parametrize("starts", [True, False])
+async def test_comparison_reports_only_the_images_that_can_be_from_the_fleet(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, starts: bool
+) -> None:
+    wanted = ["docker.io/library/shop:1", "lab.fairlead.internal/shop/web:1"]
+    pods = [{"spec": {"containers": [{"image": name, "args": ["admin:password"]}]}} for name in ("nginx:1", *wanted)]
+    sandbox: Any = FakeSandbox(FakeEtcd({"namespaces/default": 1}))
+    sandbox.resolve = lambda _: tmp_path
+    sandbox.wait_until = AsyncMock(side_effect=None if starts else HostFailure("out of memory"))
+    sandbox.start_apiserver = AsyncMock(return_value=PagedApiServer({"pods": pods}))
+    monkeypatch.setattr(verifier_module, "choose_memory_limits", lambda *_, **__: MemoryLimits(1, 1))
+    monkeypatch.setattr(verifier_module, "RestoredObjects", lambda *_: AsyncMock())
+    request = PreviewRequest(Reconciliation(), (), b"", frozenset({"docker.io/library/shop"}))
+
+    found = (await build_verifier(sandbox).compare("a", "", TASKS, request)).workload_images
+
+    expected = (wanted, True, "") if starts else ([], False, "out of memory")
+    assert ([image.name for image in found.images], found.is_complete, found.failure) == expected
 
 
 async def test_names_are_capped_but_counts_are_exact() -> None:

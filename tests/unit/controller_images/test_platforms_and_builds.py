@@ -49,7 +49,7 @@ async def push(bench: StoreHarness, *images: SmallImage) -> None:
 
 async def expire_builds(bench: StoreHarness) -> None:
     bench.now += BUILD_GRACE_SECONDS + 1
-    await bench.images.collect_garbage()
+    await bench.collect_garbage()
     await bench.reopen()
 
 
@@ -102,7 +102,8 @@ async def test_grace_period_starts_when_a_build_is_superseded(bench: StoreHarnes
     bench.now += BUILD_GRACE_SECONDS * 100
     await push(bench, NEW)
     bench.now += BUILD_GRACE_SECONDS - 1
-    assert await (await bench.reopen()).collect_garbage() == 0
+    await bench.reopen()
+    assert await bench.collect_garbage() == 0
     assert get_digests(bench, format_build(OLD))
     await expire_builds(bench)
     assert list(bench.images.inventory.builds) == [format_build(NEW)]

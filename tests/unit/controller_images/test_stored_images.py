@@ -38,7 +38,7 @@ async def test_empty_store_creates_no_files(bench: StoreHarness) -> None:
     assert dict(bench.images.all()) == {}
     assert bench.images.find_missing_blobs([compute_digest(b"x")]) == (compute_digest(b"x"),)
     assert (bench.images.size, bench.images.registry) == (0, "")
-    assert await bench.images.collect_garbage() == 0
+    assert await bench.collect_garbage() == 0
     assert not bench.directory.exists()
 
 
@@ -166,11 +166,11 @@ async def test_blobs_checked_by_upload_are_kept_for_an_hour(bench: StoreHarness)
     assert bench.images.find_missing_blobs(image.blobs) == ()
     await bench.images.delete(ImageDeletion(SHOP))
     bench.now += BLOB_GRACE_SECONDS - 1
-    assert await bench.images.collect_garbage() == 0
+    assert await bench.collect_garbage() == 0
     await bench.images.put(SHOP, image.manifest)
     await bench.images.delete(ImageDeletion(SHOP))
     bench.now += BLOB_GRACE_SECONDS * 2
-    assert await bench.images.collect_garbage() == image.size + len(image.manifest)
+    assert await bench.collect_garbage() == image.size + len(image.manifest)
 
 
 async def test_published_blob_is_kept_until_its_latest_expiry(bench: StoreHarness) -> None:
@@ -200,7 +200,7 @@ async def test_retagged_image_is_removed_by_sweep(bench: StoreHarness) -> None:
     layout, name = StorageLayout(bench.directory), parse_image_name(SHOP)
     assert layout.get_revision_link(name.repository, old.digest).exists()  # Pulls in progress can finish.
     bench.now += BLOB_GRACE_SECONDS + 1
-    assert await bench.images.collect_garbage() == old.size + len(old.manifest)
+    assert await bench.collect_garbage() == old.size + len(old.manifest)
     assert not layout.get_revision_link(name.repository, old.digest).exists()
     assert [path.name for path in layout.get_index_dir(name).iterdir()] == [new.digest.removeprefix("sha256:")]
     assert (await bench.reopen()).all()[SHOP][AMD64].digest == new.digest
@@ -298,7 +298,7 @@ async def test_concurrent_uploads_and_deletions_do_not_conflict(bench: StoreHarn
         name: image.digest for name, image in images.items()
     }
     bench.now += BLOB_GRACE_SECONDS + 1
-    await asyncio.gather(*(bench.images.delete(ImageDeletion(name)) for name in images), bench.images.collect_garbage())
+    await asyncio.gather(*(bench.images.delete(ImageDeletion(name)) for name in images), bench.collect_garbage())
     assert bench.list_files() == ["deleted-tags"]
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.api.actions.restore.image_builds import list_lost_images
-from fairlead_controller.api.actions.restore.preview import PlannedRestore, build_preview
+from fairlead_controller.api.actions.restore.preview import Comparison, PlannedRestore, build_preview
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import choose_pins
@@ -21,7 +21,7 @@ def list_effects(cluster=None, **fields):
     state = build_restore_world().snapshot()
     phased = plan_restore(state, RECORD, 0, "op-1", NOW)
     restored = replace(cluster or state.cluster, phased=phased)
-    return build_preview(PlannedRestore(state, phased, restored, RECORD, **fields), None).effects
+    return build_preview(PlannedRestore(state, phased, restored, RECORD, **fields), Comparison()).effects
 
 
 @pytest.mark.parametrize(

@@ -166,7 +166,7 @@ def rm(
         ),
     ] = "",
     force: Annotated[
-        bool, typer.Option("--force", help="Also delete the builds that clusters need to add nodes or to roll back.")
+        bool, typer.Option("--force", help="Also delete images in use, and the builds that clusters need.")
     ] = False,
     output: OutputOption = OutputFormat.TABLE,
     yes: YesFlag = False,
@@ -177,7 +177,8 @@ def rm(
     Builds that a cluster needs are kept unless you add --force. Copies on nodes are not deleted. Layers that no other
     image uses are deleted to free disk space. If a layer was uploaded in the last hour, its space is freed later.
 
-    A tenant's member needs --force to delete an image that a workload uses.
+    An image that a workload can still start requires --force. So does any image while a cluster is unreachable or a
+    restore is not confirmed.
     """
     tenant = _find_tenant(context)
     references = [_qualify_name(name, tenant) for name in names]
@@ -210,7 +211,8 @@ def prune(
 ) -> None:
     """Delete old Kubernetes and Fairlead releases from the fleet's registry.
 
-    Keeps the releases that a cluster, rollback, snapshot or agent needs, all newer releases, and your own images.
+    Keeps the releases that a cluster, workload, rollback, snapshot or agent needs, all newer releases, and your own
+    images.
     """
 
     def send(request: images_pb2.PruneFleetImagesRequest) -> images_pb2.PruneFleetImagesResponse:

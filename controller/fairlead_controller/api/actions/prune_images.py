@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from importlib.metadata import version
 
 import structlog
 
+from fairlead_controller.api.actions.used_images import UnknownImageUse, find_used_images, require_confirmed_fleet
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.fleet_state.reverted_builds import list_recorded_tags
+from fairlead_controller.images.image_names import list_names_by_tag
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet_image import TaggedImages
@@ -21,7 +26,6 @@ from fairlead_controller.plan.rollout.superseded_images import (
 )
 from fairlead_controller.reconcile.pinned_images import list_kept_revisions, list_pinned_images
 from fairlead_controller.store.port import Repositories
-from fairlead_wire.errors import Refused
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.util.supervisor import delay_first_round
@@ -31,14 +35,23 @@ PRUNE_INTERVAL_SECONDS = 86_400.0
 _log = structlog.get_logger(__name__)
 
 
-def read_image_use(repositories: Repositories) -> ImageUse:
+async def select_prunable(
+    deps: ApiDependencies, select: Callable[[TaggedImages, ImageUse], TaggedImages]
+) -> TaggedImages:
+    """Return the selected tags that neither the fleet nor a workload needs. Raises `UnknownImageUse`."""
+    inventory = deps.images.expected
+    names = list_names_by_tag(inventory, select(inventory.tags, await deps.store.read(_read_image_use)))
+    used = await find_used_images(deps, set().union(*names.values()))
+    # A cluster can have changed during the search. One image in use also keeps the rest of its release.
+    use = await deps.store.read(_read_image_use)
+    retained = {*use.retained, *(tag for tag in names if not names[tag].isdisjoint(used))}
+    selected = select(inventory.tags, replace(use, retained=retained))
+    return {tag: images for tag, images in selected.items() if tag in names}
+
+
+def _read_image_use(repositories: Repositories) -> ImageUse:
     """Return the images that the fleet runs or may return to. Raises `Refused` if the database may be outdated."""
-    fleet = repositories.fleets.get()
-    if fleet and fleet.restored_at:
-        raise Refused(
-            "Cannot prune images: the controller was restored, and the restore is not confirmed.",
-            "Review `fairlead fleet show`, and run `fairlead fleet confirm`.",
-        )
+    require_confirmed_fleet(repositories)
     current = {f"{repository}:{version('fairlead')}" for repository in FAIRLEAD_REPOSITORIES}
     current |= {catalog.REGISTRY_IMAGE, catalog.RESTIC_IMAGE}
     retained = set(map(strip_build_tag, list_pinned_images(repositories)))
@@ -72,13 +85,13 @@ def describe_pruned(tags: TaggedImages) -> str:
 
 async def prune_expired_images(deps: ApiDependencies) -> None:
     """Delete the releases that are provably superseded. Raises `FairleadError`."""
-    try:
-        use = await deps.store.read(read_image_use)
-    except Refused as refusal:  # An unconfirmed restore is not a failure of this task.
-        _log.info("not deleting superseded images", reason=refusal.message)
-        return
     now = deps.clock.now()
-    deleted, _ = await delete_tags(deps, select_expired(deps.images.expected.tags, use, now))
+    try:
+        expired = await select_prunable(deps, partial(select_expired, now=now))
+    except UnknownImageUse as unknown:  # Other checks report the cause, which is not a failure of this task.
+        _log.info("not deleting superseded images", reason=unknown.message, next_step=unknown.next_step)
+        return
+    deleted, _ = await delete_tags(deps, expired)
     if deleted:
         event = Event("image-removed", describe_pruned(deleted))
         await deps.store.write(lambda repositories: repositories.events.append(event, now))

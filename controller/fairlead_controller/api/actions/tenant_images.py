@@ -2,25 +2,28 @@
 
 All images share one blob store, but a tenant sees only the blobs of its own images and uploads. It must upload every
 other blob, even if the store has it. One lock per tenant serializes the changes of its tags. Blobs that a tenant no
-longer needs are deleted at once, so its images and its uploads each use at most its quota on disk.
+longer needs are deleted at once, so its images and its uploads each use at most its quota on disk. A replaced
+image stays while its use is unknown, if it fits the quota. The registry's garbage collection deletes it later.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 
 import structlog
 
-from fairlead.agent.v1 import listing_pb2
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
-from fairlead_controller.api.actions.live_objects import list_summaries
+from fairlead_controller.api.actions.used_images import UnknownImageUse, find_deletion_users, find_used_images
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS
 from fairlead_controller.images.image_config import parse_image_config
+from fairlead_controller.images.image_names import list_all_names, list_names_by_tag
 from fairlead_controller.images.manifests import Manifest, build_fleet_image, parse_manifest
+from fairlead_controller.images.tag_changes import TagChanges, apply_changes, plan_put
 from fairlead_controller.images.tenant_manifests import (
     MAX_CONFIG_BYTES,
     check_layers,
@@ -30,7 +33,13 @@ from fairlead_controller.images.tenant_manifests import (
 from fairlead_controller.images.tenant_uploads import QUOTA_HINT, TenantUploads
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.model.fleet_image import DeletionResult, FleetImage, ImageDeletion, TaggedImages
+from fairlead_controller.model.fleet_image import (
+    DeletionResult,
+    FleetImage,
+    ImageDeletion,
+    ImageInventory,
+    TaggedImages,
+)
 from fairlead_controller.model.tenant_images import (
     MAX_IMAGES,
     choose_expired_tags,
@@ -38,12 +47,8 @@ from fairlead_controller.model.tenant_images import (
     count_image_bytes,
     fits_quota,
     format_image_prefix,
-    format_pin,
-    list_pins,
-    list_workload_images,
     select_recent_tags,
     select_tenant_images,
-    select_used_tags,
 )
 from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_wire.display.formatting import format_size
@@ -57,10 +62,13 @@ from fairlead_wire.util.cancellation import run_shielded
 
 _log = structlog.get_logger(__name__)
 
-WORKLOAD_RESOURCES = (
-    "pods deployments replicasets statefulsets daemonsets controllerrevisions replicationcontrollers jobs cronjobs"
-)
-"""ReplicaSets and ControllerRevisions have the images for a rollback."""
+
+@dataclass(frozen=True)
+class _Cleanup:
+    """The tags that a push deletes to stay within the quota, and the builds that it supersedes and deletes."""
+
+    expired: Sequence[str] = ()
+    builds: Collection[str] = ()
 
 
 def require_own_image(scope: TenantScope, reference: str) -> None:
@@ -138,9 +146,16 @@ class TenantImages:
             if sum(blob.size for blob in manifest.blobs) > quota_bytes:
                 raise _build_quota_error(scope, quota_bytes, "The image exceeds", "Build a smaller image")
             image = await self._read_image(scope, reference, manifest)
-            expired = await self._choose_expired(scope, image, quota_bytes)
+            cleanup = await self._plan_cleanup(scope, image, quota_bytes)
             with _hide_storage_errors():
-                return await run_shielded(self._replace(scope, image, expired)), expired
+                return await run_shielded(self._replace(scope, image, cleanup)), cleanup.expired
+
+    async def renew(self, scope: TenantScope, reference: str) -> None:
+        """Record that an unchanged image was pushed again. Raises `Denied` or `Refused`."""
+        require_own_image(scope, reference)
+        async with self._locks[scope]:
+            with _hide_storage_errors():
+                await self._deps.images.renew(reference)
 
     async def delete(self, scope: TenantScope, deletion: ImageDeletion) -> DeletionResult:
         """Delete an image, and return the freed part of the quota. `force` also deletes an image that is in use."""
@@ -151,13 +166,7 @@ class TenantImages:
             if has_build_tag(reference) and reference not in before:
                 raise Invalid(f"Cannot delete the build tag {reference}.", "Delete the image's tag instead.")
             if reference in before and not deletion.force:
-                used = await self._read_workload_images(scope, "Try again later, or add --force.")
-                if reference in select_used_tags(before, used):
-                    raise Refused(
-                        f"Cannot delete {reference}: a workload uses the image, or needs it for a rollback.",
-                        "Delete that workload or its old ReplicaSet first. To delete the image anyway, add --force.",
-                        reason=Reason.IMAGE_PINNED,
-                    )
+                await self._require_unused(deletion)
 
             async def delete_tag_and_blobs() -> None:
                 # Only an admin can delete the builds that a cluster needs.
@@ -203,70 +212,73 @@ class TenantImages:
                     break
         return content
 
-    async def _choose_expired(self, scope: TenantScope, image: FleetImage, quota_bytes: int) -> Sequence[str]:
-        """Return the tags that must be deleted to make room for an image.
+    async def _require_unused(self, deletion: ImageDeletion) -> None:
+        """Raise `Refused` if a deletion may break a workload. The error does not name the workload."""
+        try:
+            users = await find_deletion_users(self._deps, deletion)
+        except UnknownImageUse as unknown:
+            raise unknown.hide_details("Try again later, or add --force.") from None
+        if users:
+            raise Refused(
+                f"Cannot delete {deletion.reference}: a workload uses the image, or needs it for a rollback.",
+                "Delete that workload or its old ReplicaSet first. To delete the image anyway, add --force.",
+                reason=Reason.IMAGE_PINNED,
+            )
+
+    async def _plan_cleanup(self, scope: TenantScope, image: FleetImage, quota_bytes: int) -> _Cleanup:
+        """Return the images that a push deletes.
 
         Raises `Refused` if there is no room, or if a workload needs the image that the push would replace.
         """
-        before = self._get_tags(scope)
-        tags = {**before, image.reference: {**before.get(image.reference, {}), image.platform: image}}
-        lost_pins = list_pins(before) - list_pins(tags)
-        fits = fits_quota(tags, quota_bytes)
-        if fits and not lost_pins:
-            return ()
-        next_step = "The image quota is full. Try again later, or delete an image with `fairlead images rm --force`."
-        used = await self._read_workload_images(
-            scope, "Try again later, or push under a new tag." if fits else next_step
-        )
-        if pinned := lost_pins.intersection(map(format_pin, used)):
+        before = ImageInventory(select_tenant_images(self._deps.images.expected.stored, scope))
+        pushed = apply_changes(before, plan_put(before, image))
+        superseded = tuple(before.current_builds.keys() - pushed.current_builds.keys())
+        after = apply_changes(pushed, TagChanges(removed=superseded))
+        lost = list_all_names(before) - list_all_names(after)
+        fits = fits_quota(after.tags, quota_bytes)
+        names = list_names_by_tag(after, () if fits else after.tags)
+        try:
+            used = await find_used_images(self._deps, lost.union(*names.values()))
+        except UnknownImageUse as unknown:
+            if _can_keep_everything(before, pushed, quota_bytes):
+                return _Cleanup()
+            next_step = (
+                "The image quota is full. Try again later, or delete an image with `fairlead images rm --force`."
+            )
+            raise unknown.hide_details("Try again later, or push under a new tag." if fits else next_step) from None
+        if pinned := lost.intersection(used):
             raise Refused(
                 f"Cannot replace {image.reference}: a workload uses {min(pinned)}, or needs it for a rollback.",
                 "Push under a new tag.",
                 reason=Reason.IMAGE_PINNED,
             )
-        kept = {image.reference, *select_used_tags(tags, used), *select_recent_tags(tags, self._deps.clock.now())}
-        expired = choose_expired_tags(tags, kept, quota_bytes)
+        if fits:
+            return _Cleanup(builds=superseded)
+        kept = {tag for tag in names if not names[tag].isdisjoint(used)}
+        kept |= {image.reference, *select_recent_tags(after.tags, self._deps.clock.now())}
+        expired = choose_expired_tags(after.tags, kept, quota_bytes)
         if expired is None:
             subject = "The images that are in use or were pushed in the last hour exceed"
             fix = "Run `fairlead images rm`, delete old workloads, lower `revisionHistoryLimit` in your Deployments"
             raise _build_quota_error(scope, quota_bytes, subject, fix)
-        return expired
+        return _Cleanup(expired, superseded)
 
-    async def _read_workload_images(self, scope: TenantScope, next_step: str) -> set[str]:
-        """Return the images that the workloads in a tenant's namespaces use. Raises `Refused` if that is unknown."""
-        unknown = Refused("Cannot check which images your workloads use. No image was changed.", next_step)
-        fleet = await self._deps.store.read(lambda repositories: repositories.fleets.get())
-        if fleet and fleet.restored_at:  # The restored spec may not have all namespaces.
-            raise unknown
-        owners = (await self.read_spec(scope)).tenant_namespaces
-        references: set[str] = set()
-        for namespace in (namespace for namespace, owner in owners.items() if owner == scope.name):
-            for resource in WORKLOAD_RESOURCES.split():
-                query = listing_pb2.ListObjects(resource=resource, namespace=namespace)
-                try:
-                    references.update(*await list_summaries(self._deps, scope.cluster, query, list_workload_images))
-                except FairleadError as error:  # The message can name nodes.
-                    _log.warning("cannot list a tenant's workloads", tenant=str(scope), error=error.message)
-                    raise unknown from None
-        return references
-
-    async def _replace(self, scope: TenantScope, image: FleetImage, expired: Sequence[str]) -> FleetImage:
+    async def _replace(self, scope: TenantScope, image: FleetImage, cleanup: _Cleanup) -> FleetImage:
         """Store an image, and then delete the expired tags and the tag's previous image."""
         before = self._get_tags(scope)
         stored = await self._deps.images.put(image.reference, image.manifest.encode())
         self._uploads.forget(str(scope), stored.blobs)
-        for reference in expired:
+        for reference in cleanup.expired:
             with suppress(Missing):
                 await self._deps.images.delete(ImageDeletion(reference))
+        for build in cleanup.builds:
+            with suppress(Missing, Refused):  # A cluster can need the build.
+                await self._deps.images.delete(ImageDeletion(build))
         await self._release(scope, before)
         return stored
 
     async def _release(self, scope: TenantScope, before: TaggedImages) -> None:
-        """Delete the superseded builds and unused blobs of a tenant's former tags, which its quota does not count."""
-        inventory = self._deps.images.expected
-        for build in select_tenant_images(inventory.builds, scope).keys() - inventory.current_builds.keys():
-            with suppress(Missing, Refused):  # A cluster can need the build.
-                await self._deps.images.delete(ImageDeletion(build))
+        """Delete the unused blobs of a tenant's former tags, which its quota does not count."""
         manifests = (image.digest for images in before.values() for image in images.values())
         await self._discard_blobs({*collect_blobs(before), *manifests} - collect_blobs(self._get_tags(scope)).keys())
 
@@ -275,6 +287,12 @@ class TenantImages:
         unclaimed = set(digests) - self._uploads.list_digests()
         if unused := {digest for digest in unclaimed if self._protected_until.get(digest, now) <= now}:
             await self._deps.images.discard_blobs(unused)
+
+
+def _can_keep_everything(before: ImageInventory, pushed: ImageInventory, quota_bytes: int) -> bool:
+    """Return whether all earlier images keep their names after a push, and fit the quota with the new image."""
+    superseded = {name: images for name, images in pushed.builds.items() if name not in pushed.current_builds}
+    return list_all_names(before) <= list_all_names(pushed) and fits_quota({**pushed.tags, **superseded}, quota_bytes)
 
 
 def _build_quota_error(scope: TenantScope, quota_bytes: int, subject: str, fix: str) -> Refused:

@@ -74,7 +74,7 @@ async def _copy_to_holders(deps: ApiDependencies, images: Sequence[FleetImage]) 
     failures = await deps.pushed_copies.copy(images)
     if deps.back_up_to_nodes is None or all(failures.values()):
         return failures
-    await record_images(deps.images, deps.store)
+    await record_images(deps.images, deps.store, deps.clock)
     if cause := await deps.back_up_to_nodes():
         message = f"The node has the layers, but no backup of the controller that lists the image. {cause}"
         return {name: failure or message for name, failure in failures.items()}

@@ -11,9 +11,10 @@ from fairlead.api.v1 import images_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions.missing_images import NodeImageService
-from fairlead_controller.api.actions.prune_images import delete_tags, describe_pruned, read_image_use
+from fairlead_controller.api.actions.prune_images import delete_tags, describe_pruned, select_prunable
 from fairlead_controller.api.actions.running_images import describe_running_images, require_running_layer
-from fairlead_controller.api.actions.tenant_images import TenantImages, get_quota_bytes, require_own_image
+from fairlead_controller.api.actions.tenant_images import TenantImages, get_quota_bytes
+from fairlead_controller.api.actions.used_images import require_unused_image
 from fairlead_controller.api.actions.verify_image import hide_nodes, verify_image
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, format_resource_name
@@ -158,11 +159,15 @@ class ImageService(NodeImageService):
     async def VerifyFleetImage(
         self, request: images_pb2.VerifyFleetImageRequest, context: Any
     ) -> images_pb2.VerifyFleetImageResponse:
-        """Wait until other nodes have a copy of an image, and until new pods get it."""
+        """Wait until other nodes have a copy of an image, and until new pods get it.
+
+        `fairlead images push` sends only this request for an unchanged image, so the request counts as a push.
+        """
         reference = str(parse_image_name(request.reference))
         if tenant := get_caller().tenant:
-            require_own_image(tenant, reference)
+            await self._tenants.renew(tenant, reference)
             return hide_nodes(await verify_image(self._deps, reference, tenant.cluster))
+        await self._deps.images.renew(reference)
         return await verify_image(self._deps, reference)
 
     async def DeleteFleetImage(
@@ -175,6 +180,7 @@ class ImageService(NodeImageService):
         if tenant := get_caller().tenant:
             result = await self._tenants.delete(tenant, deletion)
         else:
+            await require_unused_image(self._deps, deletion)
             result = await self._deps.images.delete(deletion)
         subject = f"{reference} ({platform})" if platform else reference
         await self._record_event("image-removed", f"Removed image {subject} from the fleet's registry.")
@@ -184,8 +190,7 @@ class ImageService(NodeImageService):
         self, request: images_pb2.PruneFleetImagesRequest, context: Any
     ) -> images_pb2.PruneFleetImagesResponse:
         """Delete or list the images of superseded releases."""
-        use = await self._deps.store.read(read_image_use)
-        tags = select_superseded(self._deps.images.expected.tags, use)
+        tags = await select_prunable(self._deps, select_superseded)
         if request.references:
             tags = {name: images for name, images in tags.items() if name in request.references}
         freed_bytes = 0

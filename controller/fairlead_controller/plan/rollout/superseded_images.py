@@ -57,7 +57,7 @@ def select_superseded(tags: TaggedImages, use: ImageUse) -> TaggedImages:
 
 
 def select_expired(tags: TaggedImages, use: ImageUse, now: float) -> TaggedImages:
-    """Return the superseded tags that are deleted automatically. No user's pod runs these images."""
+    """Return the superseded tags that are deleted automatically, unless a workload uses them."""
     candidates = [name for name, images in tags.items() if _is_bundled(name, tags) and _is_aged(images, now)]
     return _select_unused(candidates, tags, use)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+
 from pydantic import TypeAdapter
-from sqlmodel import col, delete
+from sqlmodel import col, delete, func, select
 
 from fairlead_controller.model.fleet_image import PlatformImages, TaggedImages
 from fairlead_controller.store.repositories.base import Repository
-from fairlead_controller.store.tables import ImageRecordRow
+from fairlead_controller.store.tables import DeletedImageTagRow, ImageRecordRow
 from fairlead_wire.protocol.task import compute_digest
 
 _IMAGES: TypeAdapter[PlatformImages] = TypeAdapter(PlatformImages)
@@ -25,6 +27,19 @@ class SqlImageRecords(Repository):
     def remove(self, reference: str) -> None:
         self._session.exec(delete(ImageRecordRow).where(col(ImageRecordRow.reference) == reference))
 
+    def list_deleted(self) -> Mapping[str, float]:
+        return {row.id: row.deleted_at for row in self._read_rows(DeletedImageTagRow, ("position",))}
+
+    def put_deleted(self, references: Sequence[str], at: float) -> None:
+        positions = {row.id: row.position for row in self._read_rows(DeletedImageTagRow)}
+        self._delete_by_id(DeletedImageTagRow, positions.keys() - set(references))
+        added = (reference for reference in references if reference not in positions)
+        numbered = enumerate(added, max(positions.values(), default=0) + 1)
+        rows = ({"id": reference, "position": position, "deleted_at": at} for position, reference in numbered)
+        self._upsert_rows(DeletedImageTagRow, rows, ("position", "deleted_at"))
+
     def read_digest(self) -> str:
         records = "".join(row.record_json for row in self._read_rows(ImageRecordRow, ("reference",)))
+        if last_deletion := self._session.exec(select(func.max(DeletedImageTagRow.position))).one():
+            records += str(last_deletion)
         return compute_digest(records.encode()) if records else ""

@@ -84,6 +84,88 @@ class ObjectPage(_message.Message):
 Global___ObjectPage: _TypeAlias = ObjectPage  # noqa: Y015
 
 @_typing.final
+class FindWorkloadImages(_message.Message):
+    """Requests a search of all namespaces for the objects that can start these images."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The images, as `REPOSITORY:TAG` or `REPOSITORY@DIGEST` with the full name of the repository."""
+
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindWorkloadImages: _TypeAlias = FindWorkloadImages  # noqa: Y015
+
+@_typing.final
+class WorkloadImage(_message.Message):
+    """An image that a pod, a template, a custom resource or a revision of a Helm release names."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The image, in the format of `FindWorkloadImages.names`."""
+    user: _builtins.str
+    """One object that names the image, such as `deployments.apps shop/web`."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        user: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WorkloadImage: _TypeAlias = WorkloadImage  # noqa: Y015
+
+@_typing.final
+class WorkloadImages(_message.Message):
+    """The result of `FindWorkloadImages`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGES_FIELD_NUMBER: _builtins.int
+    IS_COMPLETE_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    is_complete: _builtins.bool
+    """Whether all objects were read."""
+    failure: _builtins.str
+    """The reason that some objects were not read."""
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___WorkloadImage]:
+        """The images that were found."""
+
+    def __init__(
+        self,
+        *,
+        images: _abc.Iterable[Global___WorkloadImage] | None = ...,
+        is_complete: _builtins.bool = ...,
+        failure: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "images", b"images", "is_complete", b"is_complete"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WorkloadImages: _TypeAlias = WorkloadImages  # noqa: Y015
+
+@_typing.final
 class ListDeprecatedApis(_message.Message):
     """Requests the deprecated APIs that clients have used since the API server on a control plane node started."""
 

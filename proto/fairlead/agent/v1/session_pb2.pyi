@@ -594,6 +594,7 @@ class InstructionResult(_message.Message):
     AGENT_UPGRADE_FIELD_NUMBER: _builtins.int
     PODS_LEFT_FIELD_NUMBER: _builtins.int
     OBJECT_PAGE_FIELD_NUMBER: _builtins.int
+    WORKLOAD_IMAGES_FIELD_NUMBER: _builtins.int
     DEPRECATED_APIS_FIELD_NUMBER: _builtins.int
     VERIFICATION_FIELD_NUMBER: _builtins.int
     REHEARSAL_FIELD_NUMBER: _builtins.int
@@ -648,6 +649,10 @@ class InstructionResult(_message.Message):
         """The result of `ListObjects`."""
 
     @_builtins.property
+    def workload_images(self) -> _listing_pb2.WorkloadImages:
+        """The result of `FindWorkloadImages`."""
+
+    @_builtins.property
     def deprecated_apis(self) -> _listing_pb2.DeprecatedApis:
         """The result of `ListDeprecatedApis`."""
 
@@ -698,6 +703,7 @@ class InstructionResult(_message.Message):
         agent_upgrade: _agent_upgrades_pb2.UpgradeReport | None = ...,
         pods_left: _draining_pb2.PodsLeft | None = ...,
         object_page: _listing_pb2.ObjectPage | None = ...,
+        workload_images: _listing_pb2.WorkloadImages | None = ...,
         deprecated_apis: _listing_pb2.DeprecatedApis | None = ...,
         verification: _verification_pb2.VerificationReport | None = ...,
         rehearsal: _rehearsal_pb2.RehearsalReport | None = ...,
@@ -708,11 +714,11 @@ class InstructionResult(_message.Message):
         watch_controller: _notifications_pb2.WatchControllerResult | None = ...,
         release_preview: _helm_pb2.ReleasePreview | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller", "workload_images", b"workload_images"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller", "workload_images", b"workload_images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "kept_images", "applications", "pod_sockets", "agent_upgrade", "pods_left", "object_page", "deprecated_apis", "verification", "rehearsal", "comparison", "volume", "measured_volumes", "copy", "watch_controller", "release_preview"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "kept_images", "applications", "pod_sockets", "agent_upgrade", "pods_left", "object_page", "workload_images", "deprecated_apis", "verification", "rehearsal", "comparison", "volume", "measured_volumes", "copy", "watch_controller", "release_preview"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -1015,6 +1021,7 @@ class Instruction(_message.Message):
     DRAIN_NODE_FIELD_NUMBER: _builtins.int
     REBOOT_HOST_FIELD_NUMBER: _builtins.int
     LIST_OBJECTS_FIELD_NUMBER: _builtins.int
+    FIND_WORKLOAD_IMAGES_FIELD_NUMBER: _builtins.int
     LIST_DEPRECATED_APIS_FIELD_NUMBER: _builtins.int
     DELETE_SNAPSHOT_FIELD_NUMBER: _builtins.int
     VERIFY_SNAPSHOT_FIELD_NUMBER: _builtins.int
@@ -1090,6 +1097,10 @@ class Instruction(_message.Message):
         """Lists Kubernetes objects."""
 
     @_builtins.property
+    def find_workload_images(self) -> _listing_pb2.FindWorkloadImages:
+        """Requires the capability `workload-images`."""
+
+    @_builtins.property
     def list_deprecated_apis(self) -> _listing_pb2.ListDeprecatedApis:
         """Lists the deprecated APIs that clients have requested from the API server."""
 
@@ -1156,6 +1167,7 @@ class Instruction(_message.Message):
         drain_node: _draining_pb2.DrainNode | None = ...,
         reboot_host: _reboot_pb2.RebootHost | None = ...,
         list_objects: _listing_pb2.ListObjects | None = ...,
+        find_workload_images: _listing_pb2.FindWorkloadImages | None = ...,
         list_deprecated_apis: _listing_pb2.ListDeprecatedApis | None = ...,
         delete_snapshot: _snapshots_pb2.DeleteSnapshot | None = ...,
         verify_snapshot: _verification_pb2.VerifySnapshot | None = ...,
@@ -1169,11 +1181,11 @@ class Instruction(_message.Message):
         preview_release: _helm_pb2.PreviewRelease | None = ...,
         ping: Global___Ping | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "find_workload_images", b"find_workload_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "find_workload_images", b"find_workload_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "sync_image_sources", "keep_images", "summarize_applications", "list_pod_sockets", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "measure_volumes", "copy", "watch_controller", "delete_returned_nodes", "preview_release", "ping"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "sync_image_sources", "keep_images", "summarize_applications", "list_pod_sockets", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "find_workload_images", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "measure_volumes", "copy", "watch_controller", "delete_returned_nodes", "preview_release", "ping"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 

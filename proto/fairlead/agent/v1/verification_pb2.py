@@ -23,9 +23,10 @@ _sym_db = _symbol_database.Default()
 
 
 from fairlead.agent.v1 import actions_pb2 as fairlead_dot_agent_dot_v1_dot_actions__pb2
+from fairlead.agent.v1 import listing_pb2 as fairlead_dot_agent_dot_v1_dot_listing__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$fairlead/agent/v1/verification.proto\x12\x11\x66\x61irlead.agent.v1\x1a\x1f\x66\x61irlead/agent/v1/actions.proto\"I\n\x0eVerifySnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x19\n\x11\x65ncryption_config\x18\x03 \x01(\x0c\"6\n\x12VerificationReport\x12\x0f\n\x07objects\x18\x01 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\"\x85\x01\n\x0f\x43ompareSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x39\n\x0ereconciliation\x18\x03 \x01(\x0b\x32!.fairlead.agent.v1.Reconciliation\x12\x19\n\x11\x65ncryption_config\x18\x04 \x01(\x0c\"=\n\x0bObjectGroup\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x12\r\n\x05names\x18\x03 \x03(\t\"\xf7\x01\n\x12SnapshotComparison\x12\x0f\n\x07\x66\x61ilure\x18\x01 \x01(\t\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12/\n\x07\x64\x65leted\x18\x03 \x03(\x0b\x32\x1e.fairlead.agent.v1.ObjectGroup\x12\x30\n\x08reverted\x18\x04 \x03(\x0b\x32\x1e.fairlead.agent.v1.ObjectGroup\x12\x31\n\trecreated\x18\x05 \x03(\x0b\x32\x1e.fairlead.agent.v1.ObjectGroup\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\x06 \x03(\t\x12\x14\n\x0cservice_cidr\x18\x07 \x01(\tB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$fairlead/agent/v1/verification.proto\x12\x11\x66\x61irlead.agent.v1\x1a\x1f\x66\x61irlead/agent/v1/actions.proto\x1a\x1f\x66\x61irlead/agent/v1/listing.proto\"I\n\x0eVerifySnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x19\n\x11\x65ncryption_config\x18\x03 \x01(\x0c\"6\n\x12VerificationReport\x12\x0f\n\x07objects\x18\x01 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\"\xa1\x01\n\x0f\x43ompareSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06sha256\x18\x02 \x01(\t\x12\x39\n\x0ereconciliation\x18\x03 \x01(\x0b\x32!.fairlead.agent.v1.Reconciliation\x12\x19\n\x11\x65ncryption_config\x18\x04 \x01(\x0c\x12\x1a\n\x12image_repositories\x18\x05 \x03(\t\"=\n\x0bObjectGroup\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x12\r\n\x05names\x18\x03 \x03(\t\"\xb3\x02\n\x12SnapshotComparison\x12\x0f\n\x07\x66\x61ilure\x18\x01 \x01(\t\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12/\n\x07\x64\x65leted\x18\x03 \x03(\x0b\x32\x1e.fairlead.agent.v1.ObjectGroup\x12\x30\n\x08reverted\x18\x04 \x03(\x0b\x32\x1e.fairlead.agent.v1.ObjectGroup\x12\x31\n\trecreated\x18\x05 \x03(\x0b\x32\x1e.fairlead.agent.v1.ObjectGroup\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\x06 \x03(\t\x12\x14\n\x0cservice_cidr\x18\x07 \x01(\t\x12:\n\x0fworkload_images\x18\x08 \x01(\x0b\x32!.fairlead.agent.v1.WorkloadImagesB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,14 +34,14 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.verificat
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
-  _globals['_VERIFYSNAPSHOT']._serialized_start=92
-  _globals['_VERIFYSNAPSHOT']._serialized_end=165
-  _globals['_VERIFICATIONREPORT']._serialized_start=167
-  _globals['_VERIFICATIONREPORT']._serialized_end=221
-  _globals['_COMPARESNAPSHOT']._serialized_start=224
-  _globals['_COMPARESNAPSHOT']._serialized_end=357
-  _globals['_OBJECTGROUP']._serialized_start=359
-  _globals['_OBJECTGROUP']._serialized_end=420
-  _globals['_SNAPSHOTCOMPARISON']._serialized_start=423
-  _globals['_SNAPSHOTCOMPARISON']._serialized_end=670
+  _globals['_VERIFYSNAPSHOT']._serialized_start=125
+  _globals['_VERIFYSNAPSHOT']._serialized_end=198
+  _globals['_VERIFICATIONREPORT']._serialized_start=200
+  _globals['_VERIFICATIONREPORT']._serialized_end=254
+  _globals['_COMPARESNAPSHOT']._serialized_start=257
+  _globals['_COMPARESNAPSHOT']._serialized_end=418
+  _globals['_OBJECTGROUP']._serialized_start=420
+  _globals['_OBJECTGROUP']._serialized_end=481
+  _globals['_SNAPSHOTCOMPARISON']._serialized_start=484
+  _globals['_SNAPSHOTCOMPARISON']._serialized_end=791
 # @@protoc_insertion_point(module_scope)

@@ -5,6 +5,7 @@ Tests of etcd snapshots in temporary containers."""
 
 from collections import abc as _abc
 from fairlead.agent.v1 import actions_pb2 as _actions_pb2
+from fairlead.agent.v1 import listing_pb2 as _listing_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -85,6 +86,7 @@ class CompareSnapshot(_message.Message):
     SHA256_FIELD_NUMBER: _builtins.int
     RECONCILIATION_FIELD_NUMBER: _builtins.int
     ENCRYPTION_CONFIG_FIELD_NUMBER: _builtins.int
+    IMAGE_REPOSITORIES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the snapshot. The agent downloads the snapshot unless it has an intact copy."""
     sha256: _builtins.str
@@ -95,6 +97,10 @@ class CompareSnapshot(_message.Message):
     def reconciliation(self) -> _actions_pb2.Reconciliation:
         """If set, the agent also previews the reconciliation with a temporary API server."""
 
+    @_builtins.property
+    def image_repositories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The repositories whose images that API server reports, in addition to the images of tenants."""
+
     def __init__(
         self,
         *,
@@ -102,10 +108,11 @@ class CompareSnapshot(_message.Message):
         sha256: _builtins.str = ...,
         reconciliation: _actions_pb2.Reconciliation | None = ...,
         encryption_config: _builtins.bytes = ...,
+        image_repositories: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["reconciliation", b"reconciliation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption_config", b"encryption_config", "name", b"name", "reconciliation", b"reconciliation", "sha256", b"sha256"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encryption_config", b"encryption_config", "image_repositories", b"image_repositories", "name", b"name", "reconciliation", b"reconciliation", "sha256", b"sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -156,6 +163,7 @@ class SnapshotComparison(_message.Message):
     RECREATED_FIELD_NUMBER: _builtins.int
     EFFECTS_FIELD_NUMBER: _builtins.int
     SERVICE_CIDR_FIELD_NUMBER: _builtins.int
+    WORKLOAD_IMAGES_FIELD_NUMBER: _builtins.int
     failure: _builtins.str
     """The reason that the snapshot cannot be restored. Empty if etcd could read the snapshot."""
     is_complete: _builtins.bool
@@ -178,6 +186,10 @@ class SnapshotComparison(_message.Message):
     def effects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One sentence for each kind of change that the reconciliation would make."""
 
+    @_builtins.property
+    def workload_images(self) -> _listing_pb2.WorkloadImages:
+        """The images that the snapshot's objects name. Requires `reconciliation` and the capability `workload-images`."""
+
     def __init__(
         self,
         *,
@@ -188,10 +200,11 @@ class SnapshotComparison(_message.Message):
         recreated: _abc.Iterable[Global___ObjectGroup] | None = ...,
         effects: _abc.Iterable[_builtins.str] | None = ...,
         service_cidr: _builtins.str = ...,
+        workload_images: _listing_pb2.WorkloadImages | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["workload_images", b"workload_images"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "effects", b"effects", "failure", b"failure", "is_complete", b"is_complete", "recreated", b"recreated", "reverted", b"reverted", "service_cidr", b"service_cidr"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "effects", b"effects", "failure", b"failure", "is_complete", b"is_complete", "recreated", b"recreated", "reverted", b"reverted", "service_cidr", b"service_cidr", "workload_images", b"workload_images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -505,8 +505,8 @@ class DeleteFleetImageRequest(_message.Message):
     platform: _builtins.str
     """The platform whose image to delete, such as `linux/arm64`. If empty, the images of all platforms are deleted."""
     force: _builtins.bool
-    """Whether to also delete the builds that clusters need to add nodes or to roll back. For a tenant's member: whether
-    to delete an image that a workload uses.
+    """Whether to delete the image even if a workload may use it. For a fleet admin, this also deletes the builds that
+    clusters need to add nodes or to roll back.
     """
     def __init__(
         self,

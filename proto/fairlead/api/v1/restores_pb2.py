@@ -26,7 +26,7 @@ from fairlead.api.v1 import operations_pb2 as fairlead_dot_api_dot_v1_dot_operat
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/api/v1/restores.proto\x12\x0f\x66\x61irlead.api.v1\x1a fairlead/api/v1/operations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"@\n\x0e\x43hangedObjects\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x12\r\n\x05names\x18\x03 \x03(\t\"\xc5\x01\n\x0eRestoreChanges\x12\x1a\n\x12unavailable_reason\x18\x01 \x01(\t\x12\x30\n\x07\x64\x65leted\x18\x02 \x03(\x0b\x32\x1f.fairlead.api.v1.ChangedObjects\x12\x31\n\x08reverted\x18\x03 \x03(\x0b\x32\x1f.fairlead.api.v1.ChangedObjects\x12\x32\n\trecreated\x18\x04 \x03(\x0b\x32\x1f.fairlead.api.v1.ChangedObjects\"\x9a\x03\n\x0eRestorePreview\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x31\n\rsnapshot_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0bverify_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x18\n\x10verified_objects\x18\x05 \x01(\x03\x12\x30\n\x07\x63hanges\x18\x06 \x01(\x0b\x32\x1f.fairlead.api.v1.RestoreChanges\x12\x0f\n\x07members\x18\x07 \x03(\t\x12\x12\n\nlost_nodes\x18\x08 \x03(\t\x12/\n\x06phases\x18\t \x03(\x0b\x32\x1f.fairlead.api.v1.OperationPhase\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\n \x03(\t\x12\r\n\x05token\x18\x0b \x01(\t\x12\x14\n\x0c\x66rom_version\x18\x0c \x01(\t\x12\x12\n\nto_version\x18\r \x01(\t\x12\x15\n\rspec_revision\x18\x0e \x01(\x03\"\xc6\x01\n\x16RestoreSnapshotRequest\x12\x10\n\x08snapshot\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rpreview_token\x18\x04 \x01(\t\x12\x0f\n\x07\x63luster\x18\x05 \x01(\t\x12\r\n\x05prune\x18\x06 \x01(\x08\x12\x1b\n\x13skip_reconciliation\x18\x07 \x01(\x08\x12\x1b\n\x13\x63ontrol_plane_nodes\x18\x08 \x03(\t\"\x89\x01\n\x17RestoreSnapshotResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.fairlead.api.v1.RestorePreview\x12\r\n\x05notes\x18\x03 \x03(\t\"j\n\x15RecoverClusterRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rpreview_token\x18\x04 \x01(\t\"\x88\x01\n\x16RecoverClusterResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.fairlead.api.v1.RestorePreview\x12\r\n\x05notes\x18\x03 \x03(\t\"(\n\x15\x43onfirmRestoreRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"G\n\x16\x43onfirmRestoreResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"g\n\x12UndoRestoreRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rpreview_token\x18\x04 \x01(\t\"\x95\x01\n\x13UndoRestoreResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.fairlead.api.v1.RestorePreview\x12\x0e\n\x06\x61\x62orts\x18\x03 \x01(\x08\x12\r\n\x05notes\x18\x04 \x03(\t2\x96\x03\n\x0eRestoreService\x12\x64\n\x0fRestoreSnapshot\x12\'.fairlead.api.v1.RestoreSnapshotRequest\x1a(.fairlead.api.v1.RestoreSnapshotResponse\x12\x61\n\x0eRecoverCluster\x12&.fairlead.api.v1.RecoverClusterRequest\x1a\'.fairlead.api.v1.RecoverClusterResponse\x12\x61\n\x0e\x43onfirmRestore\x12&.fairlead.api.v1.ConfirmRestoreRequest\x1a\'.fairlead.api.v1.ConfirmRestoreResponse\x12X\n\x0bUndoRestore\x12#.fairlead.api.v1.UndoRestoreRequest\x1a$.fairlead.api.v1.UndoRestoreResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66\x61irlead/api/v1/restores.proto\x12\x0f\x66\x61irlead.api.v1\x1a fairlead/api/v1/operations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"@\n\x0e\x43hangedObjects\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x12\r\n\x05names\x18\x03 \x03(\t\"\xc5\x01\n\x0eRestoreChanges\x12\x1a\n\x12unavailable_reason\x18\x01 \x01(\t\x12\x30\n\x07\x64\x65leted\x18\x02 \x03(\x0b\x32\x1f.fairlead.api.v1.ChangedObjects\x12\x31\n\x08reverted\x18\x03 \x03(\x0b\x32\x1f.fairlead.api.v1.ChangedObjects\x12\x32\n\trecreated\x18\x04 \x03(\x0b\x32\x1f.fairlead.api.v1.ChangedObjects\"\xd3\x03\n\x0eRestorePreview\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x31\n\rsnapshot_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0bverify_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x18\n\x10verified_objects\x18\x05 \x01(\x03\x12\x30\n\x07\x63hanges\x18\x06 \x01(\x0b\x32\x1f.fairlead.api.v1.RestoreChanges\x12\x0f\n\x07members\x18\x07 \x03(\t\x12\x12\n\nlost_nodes\x18\x08 \x03(\t\x12/\n\x06phases\x18\t \x03(\x0b\x32\x1f.fairlead.api.v1.OperationPhase\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\n \x03(\t\x12\r\n\x05token\x18\x0b \x01(\t\x12\x14\n\x0c\x66rom_version\x18\x0c \x01(\t\x12\x12\n\nto_version\x18\r \x01(\t\x12\x15\n\rspec_revision\x18\x0e \x01(\x03\x12\x16\n\x0emissing_images\x18\x0f \x03(\t\x12\x1f\n\x17images_unchecked_reason\x18\x10 \x01(\t\"\xc6\x01\n\x16RestoreSnapshotRequest\x12\x10\n\x08snapshot\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rpreview_token\x18\x04 \x01(\t\x12\x0f\n\x07\x63luster\x18\x05 \x01(\t\x12\r\n\x05prune\x18\x06 \x01(\x08\x12\x1b\n\x13skip_reconciliation\x18\x07 \x01(\x08\x12\x1b\n\x13\x63ontrol_plane_nodes\x18\x08 \x03(\t\"\x89\x01\n\x17RestoreSnapshotResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.fairlead.api.v1.RestorePreview\x12\r\n\x05notes\x18\x03 \x03(\t\"j\n\x15RecoverClusterRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rpreview_token\x18\x04 \x01(\t\"\x88\x01\n\x16RecoverClusterResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.fairlead.api.v1.RestorePreview\x12\r\n\x05notes\x18\x03 \x03(\t\"(\n\x15\x43onfirmRestoreRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"G\n\x16\x43onfirmRestoreResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"g\n\x12UndoRestoreRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rpreview_token\x18\x04 \x01(\t\"\x95\x01\n\x13UndoRestoreResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x30\n\x07preview\x18\x02 \x01(\x0b\x32\x1f.fairlead.api.v1.RestorePreview\x12\x0e\n\x06\x61\x62orts\x18\x03 \x01(\x08\x12\r\n\x05notes\x18\x04 \x03(\t2\x96\x03\n\x0eRestoreService\x12\x64\n\x0fRestoreSnapshot\x12\'.fairlead.api.v1.RestoreSnapshotRequest\x1a(.fairlead.api.v1.RestoreSnapshotResponse\x12\x61\n\x0eRecoverCluster\x12&.fairlead.api.v1.RecoverClusterRequest\x1a\'.fairlead.api.v1.RecoverClusterResponse\x12\x61\n\x0e\x43onfirmRestore\x12&.fairlead.api.v1.ConfirmRestoreRequest\x1a\'.fairlead.api.v1.ConfirmRestoreResponse\x12X\n\x0bUndoRestore\x12#.fairlead.api.v1.UndoRestoreRequest\x1a$.fairlead.api.v1.UndoRestoreResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,23 +39,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTORECHANGES']._serialized_start=185
   _globals['_RESTORECHANGES']._serialized_end=382
   _globals['_RESTOREPREVIEW']._serialized_start=385
-  _globals['_RESTOREPREVIEW']._serialized_end=795
-  _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=798
-  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=996
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=999
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=1136
-  _globals['_RECOVERCLUSTERREQUEST']._serialized_start=1138
-  _globals['_RECOVERCLUSTERREQUEST']._serialized_end=1244
-  _globals['_RECOVERCLUSTERRESPONSE']._serialized_start=1247
-  _globals['_RECOVERCLUSTERRESPONSE']._serialized_end=1383
-  _globals['_CONFIRMRESTOREREQUEST']._serialized_start=1385
-  _globals['_CONFIRMRESTOREREQUEST']._serialized_end=1425
-  _globals['_CONFIRMRESTORERESPONSE']._serialized_start=1427
-  _globals['_CONFIRMRESTORERESPONSE']._serialized_end=1498
-  _globals['_UNDORESTOREREQUEST']._serialized_start=1500
-  _globals['_UNDORESTOREREQUEST']._serialized_end=1603
-  _globals['_UNDORESTORERESPONSE']._serialized_start=1606
-  _globals['_UNDORESTORERESPONSE']._serialized_end=1755
-  _globals['_RESTORESERVICE']._serialized_start=1758
-  _globals['_RESTORESERVICE']._serialized_end=2164
+  _globals['_RESTOREPREVIEW']._serialized_end=852
+  _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=855
+  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=1053
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=1056
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=1193
+  _globals['_RECOVERCLUSTERREQUEST']._serialized_start=1195
+  _globals['_RECOVERCLUSTERREQUEST']._serialized_end=1301
+  _globals['_RECOVERCLUSTERRESPONSE']._serialized_start=1304
+  _globals['_RECOVERCLUSTERRESPONSE']._serialized_end=1440
+  _globals['_CONFIRMRESTOREREQUEST']._serialized_start=1442
+  _globals['_CONFIRMRESTOREREQUEST']._serialized_end=1482
+  _globals['_CONFIRMRESTORERESPONSE']._serialized_start=1484
+  _globals['_CONFIRMRESTORERESPONSE']._serialized_end=1555
+  _globals['_UNDORESTOREREQUEST']._serialized_start=1557
+  _globals['_UNDORESTOREREQUEST']._serialized_end=1660
+  _globals['_UNDORESTORERESPONSE']._serialized_start=1663
+  _globals['_UNDORESTORERESPONSE']._serialized_end=1812
+  _globals['_RESTORESERVICE']._serialized_start=1815
+  _globals['_RESTORESERVICE']._serialized_end=2221
 # @@protoc_insertion_point(module_scope)

@@ -112,6 +112,8 @@ class RestorePreview(_message.Message):
     FROM_VERSION_FIELD_NUMBER: _builtins.int
     TO_VERSION_FIELD_NUMBER: _builtins.int
     SPEC_REVISION_FIELD_NUMBER: _builtins.int
+    MISSING_IMAGES_FIELD_NUMBER: _builtins.int
+    IMAGES_UNCHECKED_REASON_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """The resource name of the cluster, in the format `clusters/NAME`."""
     snapshot: _builtins.str
@@ -126,6 +128,8 @@ class RestorePreview(_message.Message):
     """The Kubernetes version in the spec after the restore. It differs for a snapshot of another minor version."""
     spec_revision: _builtins.int
     """The revision that the cluster runs after a restore across minor versions or during a minor upgrade. Otherwise 0."""
+    images_unchecked_reason: _builtins.str
+    """The reason that `missing_images` can be incomplete. Empty if all of the snapshot's workloads were checked."""
     @_builtins.property
     def snapshot_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the snapshot was created."""
@@ -154,6 +158,10 @@ class RestorePreview(_message.Message):
     def effects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Human-readable descriptions of the other consequences, such as those for volumes and lost nodes."""
 
+    @_builtins.property
+    def missing_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The pushed images that the snapshot's workloads name, and that the fleet's registry does not have."""
+
     def __init__(
         self,
         *,
@@ -171,10 +179,12 @@ class RestorePreview(_message.Message):
         from_version: _builtins.str = ...,
         to_version: _builtins.str = ...,
         spec_revision: _builtins.int = ...,
+        missing_images: _abc.Iterable[_builtins.str] | None = ...,
+        images_unchecked_reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "snapshot_time", b"snapshot_time", "verify_time", b"verify_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "cluster", b"cluster", "effects", b"effects", "from_version", b"from_version", "lost_nodes", b"lost_nodes", "members", b"members", "phases", b"phases", "snapshot", b"snapshot", "snapshot_time", b"snapshot_time", "spec_revision", b"spec_revision", "to_version", b"to_version", "token", b"token", "verified_objects", b"verified_objects", "verify_time", b"verify_time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "cluster", b"cluster", "effects", b"effects", "from_version", b"from_version", "images_unchecked_reason", b"images_unchecked_reason", "lost_nodes", b"lost_nodes", "members", b"members", "missing_images", b"missing_images", "phases", b"phases", "snapshot", b"snapshot", "snapshot_time", b"snapshot_time", "spec_revision", b"spec_revision", "to_version", b"to_version", "token", b"token", "verified_objects", b"verified_objects", "verify_time", b"verify_time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -10,7 +9,12 @@ from itertools import chain
 
 from fairlead.api.v1 import restores_pb2
 from fairlead_controller.api.actions.live_objects import list_objects
-from fairlead_controller.api.actions.restore.preview import PlannedRestore
+from fairlead_controller.api.actions.restore.preview import Comparison, PlannedRestore
+from fairlead_controller.api.actions.restore.workload_images import (
+    SnapshotImages,
+    check_snapshot_images,
+    list_pushed_repositories,
+)
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
 from fairlead_controller.model.security.keys import KeyName
@@ -88,33 +92,31 @@ def _choose_first_member(planned: PlannedRestore) -> PlannedRestore:
     return replace(planned, phased=replace(phased, restore=replace(phased.restore, member_ids=member_ids)))
 
 
-async def compare_with_cluster(
-    deps: ApiDependencies, planned: PlannedRestore, record: SnapshotRecord
-) -> tuple[restores_pb2.RestoreChanges, Sequence[str]]:
-    """Return the objects that restoring a snapshot would change, and the effects of the reconciliation.
+async def compare_with_cluster(deps: ApiDependencies, planned: PlannedRestore, record: SnapshotRecord) -> Comparison:
+    """Return the objects that restoring a snapshot would change, the reconciliation's effects and the missing images.
 
     Raises `Refused` if the snapshot is damaged or does not suit the spec. That check needs no healthy etcd member.
     """
     state, restore = planned.state, planned.phased.restore
     running = get_data_version(state.cluster).kubernetes
     if record.kubernetes_version and is_newer_minor(record.kubernetes_version, running):
-        reason = f"The etcd of Kubernetes {running} cannot read a snapshot of {record.kubernetes_version}."
-        return restores_pb2.RestoreChanges(unavailable_reason=reason), _UNCHECKED
+        return _build_unchecked(
+            f"The etcd of Kubernetes {running} cannot read a snapshot of {record.kubernetes_version}."
+        )
     healthy_ids = get_reported_healthy_ids(state)
     nodes = [node for node in list_survivors(state) if Capability.SNAPSHOT_VERIFICATION in node.facts.capabilities]
     if not nodes:
-        return restores_pb2.RestoreChanges(
-            unavailable_reason="No reachable control plane node can read the cluster."
-        ), _UNCHECKED
+        return _build_unchecked("No reachable control plane node can read the cluster.")
     node = min(nodes, key=lambda node: node.id not in healthy_ids)
     if restore.reconciliation is not None:
         restore = add_directories(restore, chain(*(await list_volume_directories(deps.instructions, state)).values()))
+    repositories = list_pushed_repositories(deps.images, state.cluster)
     try:
-        comparison = await deps.backups.compare(record, node.id, restore.reconciliation)
+        comparison = await deps.backups.compare(record, node.id, restore.reconciliation, repositories)
     except FairleadError as error:
         if error.reason == Reason.SNAPSHOT_DAMAGED:
             raise
-        return restores_pb2.RestoreChanges(unavailable_reason=error.message), _UNCHECKED
+        return _build_unchecked(error.message)
     if comparison.failure:
         raise _build_damaged_error(record, comparison.failure)
     if comparison.service_cidr not in ("", services := join_families(state.cluster.spec.spec.network.service_cidrs)):
@@ -124,15 +126,23 @@ async def compare_with_cluster(
             f"Restore it into a cluster that was created with `network: {{services: [{comparison.service_cidr}]}}`.",
             reason=Reason.SNAPSHOT_INCOMPATIBLE,
         )
+    images = check_snapshot_images(deps.images, comparison.workload_images)
+    if restore.reconciliation is None:
+        images = SnapshotImages(unchecked_reason="The snapshot's objects are read only for their reconciliation.")
     if not comparison.is_complete:
-        return restores_pb2.RestoreChanges(
-            unavailable_reason=f"The etcd member on {node.name} could not be read."
-        ), comparison.effects
+        changes = restores_pb2.RestoreChanges(unavailable_reason=f"The etcd member on {node.name} could not be read.")
+        return Comparison(changes, comparison.effects, images)
     deleted, reverted, recreated = (
         [to_message(group, restores_pb2.ChangedObjects) for group in groups]
         for groups in (comparison.deleted, comparison.reverted, comparison.recreated)
     )
-    return restores_pb2.RestoreChanges(deleted=deleted, reverted=reverted, recreated=recreated), comparison.effects
+    changes = restores_pb2.RestoreChanges(deleted=deleted, reverted=reverted, recreated=recreated)
+    return Comparison(changes, comparison.effects, images)
+
+
+def _build_unchecked(reason: str) -> Comparison:
+    images = SnapshotImages(unchecked_reason=reason)
+    return Comparison(restores_pb2.RestoreChanges(unavailable_reason=reason), _UNCHECKED, images)
 
 
 def _build_damaged_error(record: SnapshotRecord, failure: str) -> Refused:

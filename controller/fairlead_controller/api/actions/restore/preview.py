@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from fairlead.api.v1 import operations_pb2, restores_pb2
 from fairlead_controller.api.actions.restore.secret_keys import describe_key_effects
 from fairlead_controller.api.actions.restore.versions import describe_version_effects
+from fairlead_controller.api.actions.restore.workload_images import SnapshotImages, describe_snapshot_images
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.api.views.phases import build_phase_messages, build_restore_details
@@ -77,10 +78,18 @@ class PlannedRestore:
         return compute_digest(to_canonical_json(choices).encode())
 
 
-def build_preview(
-    planned: PlannedRestore, changes: restores_pb2.RestoreChanges | None, effects: Sequence[str] = ()
-) -> restores_pb2.RestorePreview:
-    """Return the preview of a restore, or of a recovery, which has no `changes`."""
+@dataclass(frozen=True)
+class Comparison:
+    """The findings from reading a snapshot. `effects` are those of the reconciliation. A recovery has no findings."""
+
+    changes: restores_pb2.RestoreChanges | None = None
+    effects: Sequence[str] = ()
+    images: SnapshotImages = field(default_factory=SnapshotImages)
+
+
+def build_preview(planned: PlannedRestore, comparison: Comparison) -> restores_pb2.RestorePreview:
+    """Return the preview of a restore or a recovery."""
+    changes = comparison.changes
     cluster, record = planned.state.cluster, planned.record
     started, change = planned.restored_state, planned.phased.version_change
     details, verification = build_restore_details(started), record.verification if record else None
@@ -105,12 +114,13 @@ def build_preview(
             *_describe_drill(planned),
             *_describe_data_effects(planned),
             *_describe_lost_images(planned),
+            *describe_snapshot_images(comparison.images),
             *_describe_tenant_images(planned),
             *(describe_key_effects(planned.state, planned.keys) if planned.keys else ()),
             *(_describe_volume_effects(changes) if changes is not None else ()),
             *(_describe_access_effects(changes) if changes is not None else ()),
             *_describe_reconciliation(planned.phased.restore),
-            *effects,
+            *comparison.effects,
             *_describe_node_effects(planned.state, details),
             *_describe_named_nodes(planned),
         ),
@@ -118,6 +128,8 @@ def build_preview(
         from_version=cluster.spec.spec.kubernetes,
         to_version=planned.restored.spec.spec.kubernetes,
         spec_revision=change.source_revision if change else 0,
+        missing_images=comparison.images.missing,
+        images_unchecked_reason=comparison.images.unchecked_reason,
     )
 
 

@@ -23,7 +23,7 @@ from fairlead_controller.api.actions.restore.image_builds import (
     list_lost_images,
     replace_lost_builds,
 )
-from fairlead_controller.api.actions.restore.preview import PlannedRestore, build_preview
+from fairlead_controller.api.actions.restore.preview import Comparison, PlannedRestore, build_preview
 from fairlead_controller.api.actions.restore.reachability import NodeProber
 from fairlead_controller.api.actions.restore.secret_keys import choose_restore_keys
 from fairlead_controller.api.actions.restore.versions import build_revision, check_source, read_source_revision
@@ -202,11 +202,11 @@ class Restorer:
     async def _preview(self, planned: PlannedRestore) -> restores_pb2.RestorePreview:
         planned = replace(planned, is_drill=await self._deps.store.read(is_drill))
         if planned.record is None:
-            return build_preview(planned, None)
-        changes, effects = await compare_with_cluster(self._deps, planned, planned.record)
+            return build_preview(planned, Comparison())
+        comparison = await compare_with_cluster(self._deps, planned, planned.record)
         hosts = (reference.partition("/")[0] for reference in self._deps.images.expected.tags)
         planned = replace(planned, has_tenant_images=any(host.endswith(TENANT_DOMAIN) for host in hosts))
-        return build_preview(planned, changes, effects)
+        return build_preview(planned, comparison)
 
     async def _plan(
         self, state: ClusterState, record: SnapshotRecord | None, new_names: tuple[str, ...]
