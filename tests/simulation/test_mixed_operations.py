@@ -39,6 +39,8 @@ REGRESSIONS = {
 }
 SERVERS_BY_SAMPLE_SEED = dict.fromkeys((1, 2, 313, 445), 2) | dict.fromkeys((3, 4, 5, 6, 7, 8, 57, 136, 273, 359), 1)
 """The samples have few servers, because the cost grows faster than the number of servers."""
+KNOWN_SEEDS = {104915891: "a hook that was running during a quorum recovery never finished in the fake cluster"}
+"""Each of these seeds found a bug. A changed fake changes their timing, so the bugs also have their own tests."""
 
 
 @pytest.mark.parametrize("name", REGRESSIONS)
@@ -67,6 +69,11 @@ def test_volume_moves_during_other_operations(tmp_path, steps, operation):
 @pytest.mark.parametrize("seed", sorted(SERVERS_BY_SAMPLE_SEED))
 def test_sample_schedule(tmp_path, seed):
     run_seed(seed, tmp_path, SERVERS_BY_SAMPLE_SEED[seed])
+
+
+@pytest.mark.parametrize("seed", KNOWN_SEEDS)
+def test_seed_that_found_a_bug(tmp_path, seed):
+    run_seed(seed, tmp_path, choose_servers(seed))
 
 
 @pytest.mark.parametrize("seed", list_seeds(3))

@@ -15,6 +15,7 @@ from fairlead_controller.model.operation import OperationState
 from fairlead_controller.plan.validation.upgrade import removed_apis
 from fairlead_testing.simulation.mixed.schedule import run_steps
 from fairlead_testing.simulation.releases.apiserver import BINDING, LEASE
+from fairlead_testing.simulation.releases.helm import PODS
 from fairlead_testing.simulation.releases.node import HelmNode, Write
 from fairlead_testing.simulation.releases.scenario import (
     APP,
@@ -464,6 +465,26 @@ def test_snapshot_from_during_an_upgrade_leaves_no_pending_revision_and_no_acces
         await scenario.repair_charts()
 
     simulate(test)
+
+
+@pytest.mark.slow
+def test_hook_finishes_after_a_quorum_recovery_before_helm_runs_again(simulate):
+    async def test(scenario: ReleaseScenario) -> None:
+        fleet = scenario.fleet
+        await prepare(scenario, "upgrade")
+        fleet.hook_seconds = 10.0
+        pre, post = await start(scenario, "upgrade")
+        await scenario.wait_for_hook(pre)
+        await scenario.wait_for_write()
+        fleet.hook_seconds = 50.0  # for the rest of the hook, after the recovery
+        await scenario.lose_quorum()
+        fleet.hook_seconds = 1.0
+        assert fleet.apiserver.select(PODS), "a recovery lets Jobs continue"
+        await scenario.repair_charts()
+
+        assert fleet.hooks == [pre, pre, post]
+
+    simulate(test, servers=3)
 
 
 @pytest.mark.slow

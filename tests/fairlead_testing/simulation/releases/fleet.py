@@ -59,6 +59,7 @@ class ReleaseFleet(MixedFleet):
     _completed_ids: set[str] = field(default_factory=set)
     _reverted_names: set[str] = field(default_factory=set)
     _objects_by_write: dict[int, dict[str, Any]] = field(default_factory=dict)
+    _has_restored_jobs: bool = False
 
     @property
     def apiserver(self) -> FakeApiServer:
@@ -102,11 +103,14 @@ class ReleaseFleet(MixedFleet):
         super()._check_etcd_start(node, database)
         if self._newest_data is not before:
             self.apiserver.objects = dict(self._objects_by_write[self._newest_data.initial.writes[-1]])
+            self._has_restored_jobs = True
             self._reverted_names = {release.name for release in read_helm_releases(self.read_cluster()).values()}
             self._forget_matching_releases()
 
     def _track_phase(self) -> None:
         super()._track_phase()
+        if self._has_restored_jobs and not (self.phased and self.phased.is_running):
+            self._resume_restored_jobs()
         cluster = self.database.now(lambda repositories: repositories.clusters.get(CLUSTER))
         added = {
             item.change_id: item for item in read_helm_releases(cluster).values() if item not in self.changes.values()
@@ -146,6 +150,13 @@ class ReleaseFleet(MixedFleet):
         status = {"containerStatuses": [{"name": "hook", "state": {"running": {"startedAt": "now"}}}]}
         self.apiserver.merge(f"{PODS}/{name}", {"metadata": metadata, "status": status}, now)
         asyncio.get_running_loop().call_later(self.hook_seconds, self._finish_job, job, now, context=Context())
+
+    def _resume_restored_jobs(self) -> None:
+        """Run the unfinished Jobs of restored data. A restore suspends them first, but a recovery does not."""
+        self._has_restored_jobs = False
+        for job in self.apiserver.select(JOBS):
+            if not get_field(job, "status", "conditions") and not get_field(job, "spec", "suspend"):
+                self._start_job(job, self.helm_nodes[0].get_time())
 
     def _finish_job(self, job: Any, now: float) -> None:
         name = job["metadata"]["name"]
