@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import count
 
 import pytest
+from grpc.aio import AioRpcError
 
 from fairlead_agent.volumes.generations import write_generation
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
@@ -21,6 +22,7 @@ from fairlead_testing.simulation.volumes.kubernetes import CLAIM, CLAIMS, LOG_CL
 from fairlead_testing.simulation.volumes.restic import DATA_FILE
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario
 from fairlead_wire.errors import Refused, Unreachable
+from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
@@ -179,6 +181,38 @@ def test_etcd_restore_does_not_bind_the_directory_of_a_returned_server(simulate,
         assert b"outdated" in {path.read_bytes() for path in user.fleet.list_files()}
         await user.settle()
         assert user.fleet.writer.node.name == "lab-1"
+
+    simulate(test)
+
+
+@pytest.mark.parametrize("has_restored_etcd", [False, True])
+@pytest.mark.parametrize("command", ["confirm", "undo"])
+def test_commands_find_the_copy_of_a_returned_server_before_the_next_survey(
+    simulate, monkeypatch, command, has_restored_etcd
+):
+    async def test(user):
+        await user.save_snapshot()
+        await user.start_volume_move("lab-1")
+        await user.settle_volume()
+        monkeypatch.setattr(survey, "may_have_volumes", lambda *_: False)  # no periodic survey gets there first
+        leave_outdated_directory(user, "lab-2")
+        if has_restored_etcd:
+            await user.restore_newest()
+            await user.settle()
+
+        preview = await user.request_volume(command, validate_only=True)
+        assert b"outdated" in {path.read_bytes() for path in user.fleet.list_files()}
+        user.fleet.may_go_back = command == "undo"
+        await user.request_volume(command, preview_token=preview.token)
+        await user.finish_volume()
+
+        if command == "undo":
+            assert user.fleet.newest.startswith(b"outdated")
+            return
+        assert [path.read_bytes() for path in user.fleet.list_files()] == [user.fleet.newest]
+        with pytest.raises(AioRpcError) as refusal:
+            await user.request_volume("undo")
+        assert from_rpc_error(refusal.value).reason == Reason.NO_RESTORE
 
     simulate(test)
 

@@ -57,6 +57,8 @@ from fairlead_wire.reasons import Reason
 from fairlead_wire.util.supervisor import Work
 
 ROUND_SECONDS = 30.0
+MAX_SURVEYS_PER_REQUEST = 3
+"""One sets a directory aside, one records the copy, and one replaces a survey that another operation has outdated."""
 CANCELED = "The operation was canceled."
 _REQUESTS = {VolumeAction.BACKUP: Request.BACK_UP_VOLUME, VolumeAction.MOVE: Request.MOVE_VOLUME}
 _log = structlog.get_logger(__name__)
@@ -216,6 +218,17 @@ class VolumeManager:
         async with self._lock_directories(first.cluster):
             await self._driver.commit(accept)
 
+    async def find_copies(self, cluster: str, claim: str) -> None:
+        """Survey the disks now if no stored operation keeps a copy of a claim. Raises `FairleadError`.
+
+        The periodic survey records a copy up to a minute after its server has returned or a restore has set it aside.
+        """
+        for _ in range(MAX_SURVEYS_PER_REQUEST):
+            changes = survey.list_changes((await self.get_inventory(cluster)).operations)
+            is_recorded = any(item.claim == claim and not item.is_finished for item in changes)
+            if is_recorded or not await self._run_survey(cluster):
+                return
+
     async def confirm(
         self, cluster: str, claim: str, principal: str, validate_only: bool = False, ids: Container[str] | None = None
     ) -> list[VolumeOperation]:
@@ -344,29 +357,34 @@ class VolumeManager:
         with suppress(FairleadError):  # the next round tries again
             operations = (await self.get_inventory(name)).operations
             previous = self._surveys.get(name)
-            if previous and previous.is_current(await ClusterAccess.open(self._deps, name), operations):
-                return
-            planner = await self.open_planner(name, needs_bucket=False)
-            check_nodes_adopted(Request.RESTORE_VOLUME, planner.access.state)
-            findings = await survey.survey_disks(planner)
+            if not (previous and previous.is_current(await ClusterAccess.open(self._deps, name), operations)):
+                await self._run_survey(name)
 
-            def is_unchanged(stored: Repositories) -> bool:
-                check_effects(stored, require_cluster(name, stored.clusters.get(name)), Effect(Request.RESTORE_VOLUME))
-                return survey.list_changes(stored.volume_operations.all(name)) == survey.list_changes(operations)
+    async def _run_survey(self, name: str) -> bool:
+        """Survey and repair a cluster's disks. Return whether another survey could record more copies."""
+        operations = (await self.get_inventory(name)).operations
+        planner = await self.open_planner(name, needs_bucket=False)
+        check_nodes_adopted(Request.RESTORE_VOLUME, planner.access.state)
+        findings = await survey.survey_disks(planner)
 
-            async with self._lock_directories(name):
-                if not await self._deps.store.read(is_unchanged):
-                    return
-                try:
-                    await survey.repair_disks(planner.access, findings)
-                except FairleadError as error:
-                    _log.warning("cannot set aside an outdated volume directory", error=error.message)
-                    findings.interval = survey.FOLLOW_UP_SECONDS
-                if findings.recoveries:
-                    await self._driver.commit(
-                        lambda stored: survey.list_own_recoveries(stored, findings) if is_unchanged(stored) else []
-                    )
-            self._surveys[name] = findings
+        def is_unchanged(stored: Repositories) -> bool:
+            check_effects(stored, require_cluster(name, stored.clusters.get(name)), Effect(Request.RESTORE_VOLUME))
+            return survey.list_changes(stored.volume_operations.all(name)) == survey.list_changes(operations)
+
+        async with self._lock_directories(name):
+            if not await self._deps.store.read(is_unchanged):
+                return True
+            try:
+                await survey.repair_disks(planner.access, findings)
+            except FairleadError as error:
+                _log.warning("cannot set aside an outdated volume directory", error=error.message)
+                findings.interval = survey.FOLLOW_UP_SECONDS
+            if findings.recoveries:
+                await self._driver.commit(
+                    lambda stored: survey.list_own_recoveries(stored, findings) if is_unchanged(stored) else []
+                )
+        self._surveys[name] = findings
+        return bool(findings.recoveries) or findings.interval == 0
 
     async def _clean_repositories(self) -> None:
         with suppress(FairleadError):  # the bucket's errors have their own warning

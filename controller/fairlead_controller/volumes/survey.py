@@ -1,7 +1,9 @@
 """Compares the disks with the PersistentVolumes and the stored operations, and repairs what needs no decision.
 
 A survey runs after the controller's start, a node's return, an etcd restore and a volume operation, and otherwise every
-hour. It deletes nothing, and never touches a directory that a claim is bound to.
+hour. A confirmation or an undo also runs one if no copy is known.
+
+A survey deletes nothing, and never touches a directory that a claim is bound to.
 
 - An outdated directory, as on a lost server that has returned, is set aside before an etcd restore can bind it.
 - A copy that no operation explains gets a `recovery` operation, so that `volume confirm` and `volume undo` work on it.

@@ -229,6 +229,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             allowed = [item.id for item in unconfirmed if item.tenant == tenant.name]
             if not allowed:
                 tenant.check_control(unconfirmed[0])
+        else:  # only an admin can delete or use a copy that no member's operation has left
+            await self._manager.find_copies(cluster, claim)
         operations = await self._manager.confirm(cluster, claim, get_caller().name, validate_only=True, ids=allowed)
         ids = [item.id for item in operations]
         change = _begin_change(request, ids)
@@ -256,6 +258,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         )
         # A scheduled backup must not absorb the undo of an unconfirmed restore.
         undone = min(unfinished, key=lambda item: (not item.changes_volume, item.is_running), default=None)
+        if undone is None and tenant is None:
+            await self._manager.find_copies(cluster, claim)
         if undone is None or not undone.is_running:
             planner = await self._open_planner(cluster, tenant, needs_bucket=False)
             group = await planner.plan_undo(claim)

@@ -8,14 +8,16 @@ from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
-from fairlead.api.v1 import nodes_pb2
+from fairlead.api.v1 import nodes_pb2, volumes_pb2
 from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
+from fairlead.api.v1.volumes_pb2_grpc import VolumeServiceStub
 from fairlead_controller.model.backups.volumes import VolumeOperation, VolumePhase
 from fairlead_controller.volumes.manager import VolumeManager
 from fairlead_controller.volumes.missing import plan_missing
 from fairlead_controller.volumes.requests import Group, VolumePlanner
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.mixed.scenario import MixedScenario
+from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME
 from fairlead_testing.simulation.schedule import Schedule
 from fairlead_testing.simulation.user import CLUSTER
 from fairlead_testing.simulation.volumes.fleet import VolumeFleet
@@ -104,6 +106,12 @@ class VolumeScenario(MixedScenario):
     async def confirm_volume(self, claim: str = CLAIM) -> None:
         await self._run_in_controller(self.manager.confirm(CLUSTER, claim, "admin"))
         self.fleet.unconfirmed.clear()
+
+    async def request_volume(self, command: str, **fields: Any) -> volumes_pb2.VolumeChange:
+        """Send the request of `fairlead volume confirm` or `fairlead volume undo` to the API."""
+        method = f"{command.capitalize()}Volume"
+        request = getattr(volumes_pb2, f"{method}Request")(cluster=CLUSTER_NAME, claim=CLAIM, **fields)
+        return (await self._call(VolumeServiceStub, method, request)).change
 
     async def restore_missing(self) -> dict[str, FairleadError]:
         groups, skipped = await self._plan(plan_missing)
