@@ -10,6 +10,7 @@ import pytest
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.shipped_files import ROOT
+from fairlead_testing.images.compiled_programs import list_compiled_lab_programs
 from fairlead_testing.images.upstream_release import serve_release
 from fairlead_testing.lab.labs import run_lab
 from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
@@ -45,7 +46,7 @@ def test_cluster_with_all_addons_runs_the_test_pod(lab):
 
 
 def test_only_programs_without_an_upstream_release_were_compiled(lab, cache):
-    assert {path.name for path in cache.glob("go/*/*")} == {"cri-dockerd", "network-policies", "registry"}
+    assert {path.name for path in cache.glob("go/*/*")} == list_compiled_lab_programs()
 
 
 def test_components_run_upstream_artifacts(lab):

@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from fairlead_cli.builder.go.pins import read_requirements
-from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
+from fairlead_cli.builder.plan import plan_builds
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle.kubernetes_release import list_kubernetes_release_recipes
 from fairlead_cli.shipped_files import ROOT
+from fairlead_testing.images.compiled_programs import list_compiled_lab_programs, list_compiled_programs
 from fairlead_wire.images.references import get_repository, normalize_reference
 
 RECIPES = load_recipes(ROOT)
@@ -37,9 +38,7 @@ def test_source_build_uses_nothing_from_upstream() -> None:
 
 @pytest.mark.parametrize("release", RECIPES.releases)
 def test_upstream_build_compiles_only_what_upstream_does_not_release(release: str) -> None:
-    planned = plan_builds(UPSTREAM, list_kubernetes_release_recipes(release, RECIPES, for_lab=True), set().__contains__)
-    compiled = {binary.name for binary in list_needed_binaries(UPSTREAM, planned) if not UPSTREAM.find_download(binary)}
-    assert compiled == {
+    assert list_compiled_programs(UPSTREAM, list_kubernetes_release_recipes(release, RECIPES, for_lab=True)) == {
         "acme-issuer",
         "cri-dockerd",
         "image-service",
@@ -50,6 +49,10 @@ def test_upstream_build_compiles_only_what_upstream_does_not_release(release: st
     }
     [kubelet] = UPSTREAM.list_downloads(RECIPES.resolve_for_release("kubelet", release))
     assert kubelet.url == f"https://dl.k8s.io/release/{release}/kubernetes-node-linux-arm64.tar.gz"
+
+
+def test_default_lab_compiles_only_what_upstream_does_not_release() -> None:
+    assert list_compiled_lab_programs() == {"cri-dockerd", "ingress-gate", "network-policies", "registry"}
 
 
 def test_downloaded_cni_plugins_have_the_compiled_version() -> None:
