@@ -62,7 +62,11 @@ print_controller_facts() {
   # A replaced controller stays idle, so its server counts as an ordinary node.
   if [ -s "$controller_dir/replaced-by" ]; then echo "replaced_by=$(head -n 1 "$controller_dir/replaced-by")"; return; fi
   [ -e "$controller_dir/takeover-unfinished" ] && echo is_takeover_unfinished=1
-  [ -d "$controller_dir" ] && echo has_controller_data=1
+  if [ -d "$controller_dir" ]; then
+    echo has_controller_data=1
+    echo "controller_disk_kib=$(read_controller_disk_kib)"
+    [ "$(stat -c %d "$controller_dir/")" = "$(stat -c %d /var/lib/)" ] || echo has_controller_disk=1
+  fi
   [ -e "$controller_dir/fairlead.db" ] && echo has_database=1
   { [ -e "$controller_dir/database-url" ] || [ -e "$controller_dir/database-url-path" ]; } && echo has_postgres=1
   [ -e "$controller_dir/uninstalled" ] && echo is_uninstalled=1

@@ -1,7 +1,8 @@
-"""Checks that an upgrade's images fit on the controller's server, before the controller is replaced.
+"""Checks that new images fit on the controller's server.
 
-The controller refuses an import that would bring its disk close to the kubelet's eviction threshold. After the
-replacement, that would leave a new controller without its images.
+The controller refuses an import that would bring its disk close to the kubelet's eviction threshold. An estimate
+therefore precedes the prompt for a build, which could itself cause evictions. An upgrade also checks the real size
+before it replaces the controller, because the new controller would otherwise be left without its images.
 """
 
 from __future__ import annotations
@@ -10,8 +11,10 @@ from functools import partial
 
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.builder.estimate import IMAGE_MEGABYTES
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.install.checks import Failure, require_no_failures
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply, create_reporter
 from fairlead_cli.lookup import get_config, list_nodes
@@ -19,6 +22,36 @@ from fairlead_controller.offline.disk import compute_reserve_bytes
 from fairlead_wire.display.formatting import format_size, get_short_name
 
 CHECK = "disk-space"
+
+
+def require_build_space(images: ImageSupply, access: FleetAccess) -> None:
+    """Raise `Refused` unless a build on the controller's server is likely to fit in addition to the disk's reserve."""
+    # An upgrade must be able to repair a controller that is down, although its reserve is then unknown.
+    if images.bundle or access.context is None or CHECK in access.skipped_checks:
+        return
+    server = images.server
+    if not server.facts.controller_disk_kib:
+        return
+    total_bytes, free_bytes = (kib * 1024 for kib in server.facts.controller_disk_kib)
+    reserve_bytes = _read_reserve_bytes(server, access, total_bytes)
+    build_bytes = _estimate_build_bytes(images)
+    if free_bytes < build_bytes + reserve_bytes:
+        message = (
+            f"/var/lib/fairlead-controller has {format_size(free_bytes)} free, but building the images requires about "
+            f"{format_size(build_bytes + reserve_bytes)}. Of that, {format_size(reserve_bytes)} must stay free so that "
+            "the kubelet evicts no pods. Free disk space, for example with `fairlead images prune`."
+        )
+        require_no_failures([Failure(server, CHECK, message, is_build_failure=True)])
+
+
+def _estimate_build_bytes(images: ImageSupply) -> int:
+    """Return the space that a build and its import still require on the controller's disk."""
+    if images.server.facts.has_build:  # the earlier run may have left everything
+        return 0
+    import_bytes = len(images.names) * IMAGE_MEGABYTES * 10**6
+    if images.server.facts.has_controller_disk:
+        return import_bytes
+    return import_bytes + images.estimate_build_bytes()
 
 
 def require_import_space(images: ImageSupply, access: FleetAccess, report: ReportStatus) -> str:

@@ -49,6 +49,10 @@ class ServerFacts(BaseModel, frozen=True):
     has_agent_unit: bool = False
     agent_state: str = ""
     has_controller_data: bool = False
+    controller_disk_kib: Annotated[tuple[int, ...], BeforeValidator(lambda text: text.split())] = ()
+    """The size and the free space of the file system with the controller's data, or empty without such data."""
+    has_controller_disk: bool = False
+    """Whether the controller's data is on another file system than /var/lib, where builds run."""
     has_database: bool = False
     is_uninstalled: bool = False
     has_postgres: bool = False

@@ -11,7 +11,7 @@ from pathlib import Path
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bundle.kubernetes_release import FLEET_IMAGES, STANDARD_IMAGES
 from fairlead_cli.images.upload import list_fleet_images
-from fairlead_cli.install import checks
+from fairlead_cli.install import checks, disk_space
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.images import ImageSupply
@@ -193,6 +193,7 @@ def _list_patched_supplies(plan: Plan, images: ImageSupply, access: FleetAccess)
 def check_supply(images: ImageSupply, access: FleetAccess) -> None:
     """Raise `Refused` if the images must be built on a server that is unsuitable or cannot download their inputs."""
     _check_builder(images, access)
+    disk_space.require_build_space(images, access)
     require_downloads(images, access)
 
 

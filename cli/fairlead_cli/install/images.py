@@ -17,7 +17,7 @@ from typing import IO, cast
 
 from fairlead_cli import shipped_files
 from fairlead_cli.bringup.steps import ReportStatus
-from fairlead_cli.builder.estimate import estimate_cost
+from fairlead_cli.builder.estimate import BuildCost, estimate_cost
 from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
 from fairlead_cli.builder.python_files import list_package_files
 from fairlead_cli.builder.recipe import load_recipes
@@ -131,13 +131,21 @@ class ImageSupply:
         """Return the free space that a build requires. Adding images requires less than an installation or upgrade."""
         if "controller" in self.names:
             return BUILD_DISK_KIB
+        cost = self._estimate_cost()
+        images_gib = math.ceil((_BUILD_COPIES * cost.cache_bytes + cost.docker_bytes) / 2**30)
+        return min((_BUILD_TOOLS_GIB + images_gib) * GIB, BUILD_DISK_KIB)
+
+    def estimate_build_bytes(self) -> int:
+        """Return the typical space of a build and its tools, without the import and without a safety margin."""
+        cost = self._estimate_cost()
+        return _BUILD_TOOLS_GIB * 2**30 + cost.cache_bytes + cost.docker_bytes
+
+    def _estimate_cost(self) -> BuildCost:
         variant = self.load_variant()
         names = list_kubernetes_release_recipes(self.release, variant.recipes, only=self.names)
         planned = plan_builds(variant, names, lambda _: False)
         modules = {item.module for item in list_needed_binaries(variant, planned) if not variant.find_download(item)}
-        cost = estimate_cost(variant, planned, modules, cpus=1)
-        images_gib = math.ceil((_BUILD_COPIES * cost.cache_bytes + cost.docker_bytes) / 2**30)
-        return min((_BUILD_TOOLS_GIB + images_gib) * GIB, BUILD_DISK_KIB)
+        return estimate_cost(variant, planned, modules, cpus=1)
 
     def describe(self) -> str:
         """Return where the images come from and what cannot be verified, as an item of the plan."""

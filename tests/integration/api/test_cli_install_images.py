@@ -13,6 +13,7 @@ from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.bundle_source import open_bundle_option
+from fairlead_cli.install.checks import GIB
 from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply, choose_images
 from fairlead_cli.install.plans import Plan
@@ -159,6 +160,40 @@ def test_upgrade_replaces_the_controller_only_if_its_images_fit(
     monkeypatch.setattr("fairlead_cli.install.upgrade.upgrade_controller", replace_controller)
     assert fairlead("install", "web-1", "--upgrade", "--bundle", "b", "-y", *options).code == 1
     assert replace_controller.called == is_replaced
+
+
+@pytest.mark.parametrize(
+    ("options", "free_gib", "facts", "is_built"),
+    [
+        ("--upgrade", 36, {}, False),
+        ("--upgrade", 44, {}, True),
+        ("--upgrade --skip-check disk-space", 25, {}, True),
+        ("--upgrade", 36, {"has_build": True}, True),
+        ("--upgrade", 25, {"has_build": True}, False),
+        ("--upgrade", 36, {"has_controller_disk": True}, True),
+        ("--upgrade", 33, {"has_controller_disk": True}, False),
+        ("--images-only", 33, {}, False),
+    ],
+    ids=["short", "enough", "skipped", "resumed", "resumed-short", "own-disk", "own-disk-short", "images-only"],
+)
+def test_build_starts_only_if_it_fits_in_addition_to_the_reserve(
+    beside, fairlead, server, monkeypatch, options, free_gib, facts, is_built
+):
+    """The disk has 200 GiB, of which 32 GiB must stay free."""
+    add_node(beside)
+    succeed(fairlead, *APPLY)
+    facts = {"controller_disk_kib": (200 * GIB, free_gib * GIB), **facts}
+    server = replace(server, facts=server.facts.model_copy(update=facts))
+    monkeypatch.setattr("fairlead_cli.commands.install.open_servers", lambda *_: nullcontext([server]))
+    build = Mock(side_effect=StepError("the test ends here", ""))
+    monkeypatch.setattr(ImageSupply, "obtain", build)
+
+    preview = fairlead("install", "web-1", *options.split(), "--dry-run")
+    assert fairlead("install", "web-1", *options.split(), "-y").code == 1
+
+    assert build.called == is_built
+    if not is_built:
+        preview.expect_error("web-1 (disk-space)")
 
 
 def test_upgrade_and_restore_keep_builds_with_newer_debian_packages(beside, fairlead, server, monkeypatch):
