@@ -213,7 +213,9 @@ def test_upgrade_and_restore_keep_builds_with_newer_debian_packages(beside, fair
     succeed(fairlead, *APPLY)
     checked = {"kubelet", "containerd", "api-proxy", "restic", "agent", "controller"}
     assert import_bundle("older", "3.5-1") & checked == {"agent", "controller"}
-    assert fairlead("plan", "-f", "cluster.yaml").code == 0
+    # The plan is not empty, because a revision also pins the images that the cluster does not run.
+    plan = json.loads(fairlead("plan", "-f", "cluster.yaml", "-o", "json").out)
+    assert (plan["moves"], plan["image_changes"]) == ([], [])
 
     succeed(fairlead, "images", "rm", "fairlead/api-proxy:3.0")
     assert import_bundle("older-again", "3.5-1") & checked == {"agent", "controller", "api-proxy"}
