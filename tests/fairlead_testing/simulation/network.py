@@ -234,8 +234,11 @@ class SimulatedGrpcServer:
         context = SimulatedServicerContext(call)
         try:
             handler = await self._resolve_handler(method)
-            serve = handler.stream_stream if request is None else handler.unary_stream
-            async for message in _iter_responses(serve(request, context)):
+            if request is None:
+                responses = handler.stream_stream(None, context)
+            else:
+                responses = handler.unary_stream(_receive_request(handler, request), context)
+            async for message in _iter_responses(responses):
                 await context.write(message)
         except AbortError:
             pass
@@ -247,7 +250,7 @@ class SimulatedGrpcServer:
         context = SimulatedServicerContext(call)
         try:
             handler = await self._resolve_handler(method)
-            call.down.put(await handler.unary_unary(request, context))
+            call.down.put(await handler.unary_unary(_receive_request(handler, request), context))
         except AbortError:
             pass
         except Exception:
@@ -274,6 +277,12 @@ def _chain_interceptor(interceptor: grpc.aio.ServerInterceptor, continuation: An
         return await interceptor.intercept_service(continuation, details)  # type: ignore[arg-type]
 
     return intercept
+
+
+def _receive_request(handler: Any, request: Any) -> Any:
+    """Return a unary request as gRPC passes it to a handler: decoded by the handler's deserializer, or as bytes."""
+    content = request.SerializeToString()
+    return handler.request_deserializer(content) if handler.request_deserializer else content
 
 
 async def _iter_responses(response: Any) -> Any:
