@@ -3,6 +3,7 @@
 import json
 import time
 from base64 import b64decode
+from dataclasses import asdict
 from unittest.mock import Mock
 
 import pytest
@@ -12,6 +13,7 @@ from fairlead.client.lifetime import lifetime
 from fairlead.client.source import read_source
 from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.store import IdentityStore
+from fairlead_agent.policy import load_policy
 from fairlead_agent.upgrade.container_settings import copy_settings, find_obstacle
 from fairlead_cli import contexts, credential_cache, credential_fallback, credential_plugin, emergency_kubeconfig
 from fairlead_cli.client import NoController
@@ -19,10 +21,12 @@ from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess, list_fleet_contexts
 from fairlead_cli.install.spec import read_name_and_kubernetes_release
 from fairlead_cli.main import main
+from fairlead_cli.setup_tasks import read_tasks
+from fairlead_cli.supply_route import read_route
 from fairlead_controller.plan.validation.component_options import get_no_schemas
 from fairlead_controller.spec import source as sources
 from fairlead_testing.install_servers import DirectoryHost, write_programs
-from fairlead_testing.released import each_release_with
+from fairlead_testing.released import each_release_with, select_recorded
 
 pytestmark = each_release_with("install")
 
@@ -57,6 +61,20 @@ def test_context_and_recovery_files_of_the_server_are_found(home, server):
     assert key.read_bytes() == b64decode(server.read("read_encryption_key"))
     assert not workstation.is_used_by_other_fleet("main", fleet_id)
     assert workstation.is_used_by_other_fleet("main", "other")
+
+
+def test_open_tasks_and_image_source_are_read_completely(release, home):
+    if release.version < (0, 5, 0):
+        assert (read_tasks(contexts.find()), read_route(contexts.find()).is_known) == ([], False)
+        return
+    [directory] = home.glob(".config/fairlead/recovery/*")
+    recorded = [json.loads((directory / name).read_text()) for name in ("tasks.json", "image-source.json")]
+    current = [[asdict(task) for task in read_tasks(contexts.find())], asdict(read_route(contexts.find()))]
+    assert select_recorded(current, recorded) == recorded
+
+
+def test_node_policy_allows_reboots_only_if_the_installer_has_allowed_them(release, server):
+    assert load_policy(server.locate("/var/lib/fairlead/policy.json")).reboot == (release.version >= (0, 5, 0))
 
 
 def test_command_in_the_kubeconfig_prints_the_cached_credential(home, monkeypatch, capsys):
