@@ -44,7 +44,10 @@ def create_connection(
     global _preferred_family
     seconds = timeout if isinstance(timeout, (int, float)) else None
     host, port = address
-    entries = socket.getaddrinfo(host.strip("[]"), port, 0, socket.SOCK_STREAM)
+    try:
+        entries = socket.getaddrinfo(host.strip("[]"), port, 0, socket.SOCK_STREAM)
+    except UnicodeError as error:  # urllib3 and its callers expect an OSError
+        raise socket.gaierror(socket.EAI_NONAME, "the hostname is invalid") from error
     targets = _alternate_families([_Target(*entry) for entry in entries], _preferred_family)
     connection = _race(targets, math.inf if seconds is None else seconds, source_address, socket_options or ())
     if connection.family != targets[0].family:

@@ -58,6 +58,11 @@ def test_refusal_of_every_address_is_raised(monkeypatch, attempts):
     assert len(attempts) == 2
 
 
+def test_malformed_hostname_is_a_failed_lookup():
+    with pytest.raises(socket.gaierror):
+        create_connection(("sso..invalid", 443))
+
+
 def test_timeout_limits_all_attempts_together(attempts):
     with drop_ipv6(), pytest.raises(TimeoutError):
         create_connection((HOSTNAME, 0), 0.01)
