@@ -1,7 +1,8 @@
 """Runs the probes of a build's downloads on a server, and returns those that fail.
 
-An image's probe uses the build's own registry client, so it follows the same mirrors, tokens and logins. It sends only
-HEAD requests for manifests, which Docker Hub does not count as pulls.
+An image's probe uses the build's own registry client, so it follows the same mirrors, tokens and logins. It requests
+the manifest with HEAD, which Docker Hub does not count as a pull. After a failure, it tries GET, as the build does,
+because some pull-through caches respond to HEAD with 404.
 """
 
 from __future__ import annotations
@@ -32,9 +33,7 @@ from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.server_requests import NoResponse, ServerRequests
 
 PULL_LIMIT = "429"
-_TEMPORARY = re.compile("429|5..")
-_HEAD_UNSUPPORTED = ("405", "501")
-_REMAINING_PULLS = re.compile(r"(\d{1,9});w=")  # Docker Hub's RateLimit-Remaining, also with status 200
+_REMAINING_PULLS = re.compile(r"(\d{1,9});w=(\d{1,9})")  # Docker Hub's RateLimit-Remaining, also with status 200
 
 
 @dataclass(frozen=True)
@@ -103,13 +102,23 @@ def _follow_redirects(server: ServerRequests, request: Request, method: str) -> 
 def _probe_image(server: ServerRequests, probe: ImageProbe, settings: DownloadSettings) -> list[FailedDownload]:
     failures = []
     for repository in probe.repositories:
-        failure = _ManifestCheck(server, repository, settings, attempt=0).find_failure(probe)
-        if failure and _TEMPORARY.fullmatch(failure.cause):
-            failure = _ManifestCheck(server, repository, settings, attempt=1).find_failure(probe)
+        failure = _ManifestCheck(server, repository, settings, attempt=0).find_failure(probe, "HEAD")
+        if failure:
+            method = "HEAD" if failure.cause == PULL_LIMIT else "GET"  # GET would use one of the last pulls
+            failure = _ManifestCheck(server, repository, settings, attempt=1).find_failure(probe, method)
         if not failure:
             return []
         failures.append(failure)
     return failures
+
+
+def _exceeds_limit(pulls: int, headers: http.client.HTTPMessage) -> bool:
+    """Return whether too few pulls remain in a window that is longer than the build would wait."""
+    match = _REMAINING_PULLS.match(headers.get("RateLimit-Remaining", ""))
+    if not match:
+        return False
+    remaining, window_seconds = map(int, match.groups())
+    return remaining < pulls and window_seconds > MAX_REQUESTED_DELAY_SECONDS
 
 
 def _avoid_lookup(daemon: DaemonSettings, repository: Repository) -> DaemonSettings:
@@ -135,22 +144,21 @@ class _ManifestCheck(RegistryClient):
         self._last_response = (repository.url, "invalid")  # the URL and the status
         self._unanswered: list[tuple[str, str]] = []  # the URLs and causes since that response
 
-    def find_failure(self, probe: ImageProbe) -> FailedDownload | None:
+    def find_failure(self, probe: ImageProbe, method: str) -> FailedDownload | None:
         """Return why the image cannot be pulled from this repository, or None if it can or the result is unknown."""
         path = f"manifests/{probe.version}"
         url = f"{self._repository.url}/v2/{self._repository.name}/{path}"
         fail = partial(FailedDownload, probe, url, registry=self._repository.login_hosts[0])
         try:
-            headers = self.read_headers(path, ", ".join(MEDIA_TYPES))
+            headers = self.read_headers(path, ", ".join(MEDIA_TYPES), method)
         except DownloadFailed as error:
             failed_url, cause = self._unanswered[0] if self._unanswered else self._last_response
             is_unverifiable = not self._can_verify_tls and any(item == "tls" for _, item in self._unanswered)
             is_awaited = any(int(wait) <= MAX_REQUESTED_DELAY_SECONDS for wait in REQUESTED_DELAY.findall(str(error)))
-            if is_unverifiable or is_awaited or cause in _HEAD_UNSUPPORTED:
+            if is_unverifiable or is_awaited:
                 return None
             return fail("invalid" if cause.startswith(("2", "3")) else cause, failed_url)
-        remaining = _REMAINING_PULLS.match(headers.get("RateLimit-Remaining", ""))
-        return fail(PULL_LIMIT, url) if remaining and int(remaining[1]) < probe.pulls else None
+        return fail(PULL_LIMIT, url) if _exceeds_limit(probe.pulls, headers) else None
 
     def _open(self, request: urllib.request.Request, proxies: Mapping[str, str]) -> http.client.HTTPResponse:
         try:

@@ -158,8 +158,9 @@ def test_hosts_follow_from_the_recipes_and_settings():
     assert list_hosts("source", variables=mirrors) == {"mirror.test", "pypi.org"}
 
 
-def test_servers_without_head_pass(host, mirror):
-    mirror.respond = lambda method, path: 405 if "/v2/" in path else 403 if method == "HEAD" else 206
+@pytest.mark.parametrize("status", [403, 404, 405])
+def test_servers_without_head_pass(host, mirror, status):
+    mirror.respond = lambda method, path: status if method == "HEAD" else 200 if "/v2/" in path else 206
     assert find_problem(host) == ""
 
 
@@ -182,6 +183,15 @@ def test_manifest_is_found_with_a_token_and_without_using_a_pull(host, hub):
     assert find_problem(host, TRAEFIK) == ""
     assert [path.split("?")[0].split("/")[1] for path in hub.requests] == ["v2", "token", "v2"]
     assert hub.intercept.remaining[""] == 1
+
+
+def test_one_lost_connection_to_a_registry_passes(curl_host, hub):
+    def drop_first(request):
+        if len(hub.requests) == 1:
+            request.connection.shutdown(socket.SHUT_RDWR)
+
+    hub.intercept = drop_first
+    assert find_problem(curl_host, TRAEFIK) == ""
 
 
 def test_missing_tag_is_reported(host, hub):
@@ -227,6 +237,14 @@ def test_limit_must_cover_every_image_of_the_registry(curl_host, hub):
     assert "docker login" in find_problem(curl_host, TRAEFIK | {"busybox"})
     limits["RateLimit-Remaining"] = "9;w=21600"
     assert find_problem(curl_host, TRAEFIK | {"busybox"}) == ""
+
+
+@pytest.mark.parametrize(("remaining", "passes"), [("0;w=1", True), ("0", True), ("0;w=3600", False)])
+def test_limit_that_ends_within_the_retries_of_the_build_passes(curl_host, hub, remaining, passes):
+    methods = []
+    hub.intercept = lambda request: methods.append(request.command) or (200, {"RateLimit-Remaining": remaining}, b"")
+    assert (find_problem(curl_host, TRAEFIK) == "") == passes
+    assert set(methods) == {"HEAD"}
 
 
 def test_login_of_a_credential_helper_is_in_no_argument_or_variable(host, hub):

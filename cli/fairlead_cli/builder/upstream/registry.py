@@ -57,9 +57,9 @@ class RegistryClient:
         with convert_errors():
             yield from _read_content(self._request("GET", path, accept), max_bytes)
 
-    def read_headers(self, path: str, accept: str) -> http.client.HTTPMessage:
-        """Return the headers of a path from a HEAD request. Raises DownloadFailed."""
-        with convert_errors(), self._request("HEAD", path, accept) as reply:
+    def read_headers(self, path: str, accept: str, method: str) -> http.client.HTTPMessage:
+        """Return the headers of a path from a HEAD or GET request. Raises DownloadFailed."""
+        with convert_errors(), self._request(method, path, accept) as reply:
             if reply.status != HTTPStatus.OK:
                 raise _build_status_failure(reply)
             return reply.headers
