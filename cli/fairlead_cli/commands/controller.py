@@ -276,7 +276,7 @@ def _run_on_server(context: typer.Context, is_takeover: bool = False) -> None:
     options: _GroupOptions = context.obj
     words = [context.command.name or "", *list_arguments(context)]
     command = parse_command(words)
-    access = FleetAccess(f"{options.command} {shlex.join(words)}", options.skip_checks)
+    access = FleetAccess(f"{options.command} {shlex.join(words)}", options.skip_checks, source_option="--images-from")
     with open_servers([options.host] if options.host else [], options.ssh_config, options.password_file) as [server]:
         require_selected_fleet(context, [server])
         images = _choose_images(server, options)

@@ -190,7 +190,7 @@ def install(
     is_upgrade_release_chosen = upgrade and bool(bundle or kubernetes)
     if not is_upgrade_release_chosen:
         cluster, release = read_name_and_kubernetes_release(Path(file), cluster, kubernetes)
-    access = FleetAccess(format_command(context), skip_checks or (), cluster)
+    access = FleetAccess(format_command(context), skip_checks or (), cluster, source_option="--from")
     join = JoinOptions({}, _read_policy(node_policy))
     with open_servers(hosts or (), ssh_config, password_file) as listed:
         require_selected_fleet(context, listed)

@@ -131,7 +131,7 @@ def update(
         raise typer.Exit(EXIT_HAS_UPDATES if survey.has_updates else int(bool(survey.failures)))
     print_err(format_survey(survey))
     fleet = contexts.find(get_global_options(context).context)
-    access = FleetAccess(format_command(context), skip_checks or (), survey.cluster, fleet)
+    access = FleetAccess(format_command(context), skip_checks or (), survey.cluster, fleet, source_option="--from")
     operation = UpdateRollout(run, access, cluster, survey, options, Path(file)).roll_out(yes, dry_run)
     print_result(
         output, _to_document(survey, operation), lambda: _format_outcome(run, survey, operation) + format_advice(survey)

@@ -52,7 +52,8 @@ class Route(StrEnum):
 class FleetAccess:
     """The connection that the steps of one command share. The controller listens on `fleet_port`.
 
-    `fleet_endpoint` is the address at which the nodes reach the controller.
+    `fleet_endpoint` is the address at which the nodes reach the controller. `source_option` is the command's option
+    that selects a build from source, if it has one.
     """
 
     retry_command: str
@@ -61,6 +62,7 @@ class FleetAccess:
     context: contexts.Context | None = None
     fleet_port: int = 0
     fleet_endpoint: str = ""
+    source_option: str = ""
 
     @property
     def target(self) -> ClusterTarget:

@@ -65,7 +65,7 @@ def require_downloads(images: ImageSupply, access: FleetAccess, alternatives: Se
         lines.append(f"{other.host.name} can download everything. To build and run the controller on that server, run:")
         lines.append(f"  {_put_first(access.retry_command, server, other)}")
     else:
-        lines.append(_format_advice(blocked))
+        lines.append(_format_advice(blocked, access.source_option))
     require_no_failures([Failure(server, DOWNLOAD_CHECK, "\n    ".join(lines), is_build_failure=True)])
 
 
@@ -129,10 +129,11 @@ def _explain_login(registry: str, server: Server) -> str:
     )
 
 
-def _format_advice(blocked: Sequence[FailedDownload]) -> str:
+def _format_advice(blocked: Sequence[FailedDownload], source_option: str) -> str:
     settings = ", ".join(dict.fromkeys(item.probe.setting for item in blocked if item.probe.setting))
     if all(item.registry and item.cause in (*_LOGIN_CAUSES, "404") for item in blocked):
-        return f"To avoid the registry, set {settings} to a mirror that has the images, or add `--from source`."
+        build = f", or use `{source_option} source`" if source_option else ""
+        return f"To avoid the registry, set {settings} to a mirror that has the images{build}."
     mirror = f", or set a mirror with {settings}" if settings else ""
     return f"Check the server's firewall and proxy{mirror}."
 

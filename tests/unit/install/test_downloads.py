@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import shlex
 import socket
 import sys
@@ -381,3 +382,12 @@ def test_resumed_build_is_not_refused_because_its_cache_may_have_the_download(cu
     images = choose_images(build_server(host=curl_host, has_build="1"), None, "")
     require_downloads(replace(images, names=NAMES), FleetAccess(""))
     assert "dl.k8s.io" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("option", "advised"), [("--images-from", ["--images-from"]), ("", [])])
+def test_advice_names_only_the_source_option_of_the_running_command(curl_host, hub, option, advised):
+    hub.files.clear()
+    images = replace(choose_images(build_server(host=curl_host), None, ""), names=TRAEFIK)
+    with pytest.raises(Refused) as raised:
+        require_downloads(images, FleetAccess("", source_option=option))
+    assert re.findall(r"(--[\w-]+) source", raised.value.problems[0].what) == advised
