@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -12,6 +14,7 @@ from fairlead.api.v1 import clusters_pb2, fleet_pb2, operations_pb2, rollbacks_p
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.api.actions.rollback import failed_update
+from fairlead_controller.images.durable_files import translate_disk_errors
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.impact.data_loss import DataDeletion
 from fairlead_controller.plan.operations import update_undo
@@ -140,6 +143,18 @@ async def test_undo_that_would_delete_data_is_left_to_a_user(lab, monkeypatch):
     assert (failed.state, failed.undo.operation, lab.read_cluster().revision) == (FAILED, "", 2)
     assert "pvc/data" in (await lab.find_warning()).cause
     assert (len(lab.server.events("undo-refused")), TAG in lab.server.fake_images.all()) == (1, True)
+
+
+async def test_disk_error_in_the_registry_does_not_block_the_undo(lab, monkeypatch):
+    async def fail(_):
+        with translate_disk_errors(Path("images")):
+            raise OSError(errno.EROFS, "Read-only file system")
+
+    monkeypatch.setattr(lab.server.fake_images, "delete", fail)
+    _, undo = await lab.wait_for_undo(await lab.update())
+    assert (undo.state, TAG in lab.server.fake_images.all()) == (SUCCEEDED, True)
+    [event] = lab.server.events("image-not-removed")
+    assert TAG in event.message
 
 
 async def test_apply_during_the_planning_of_the_undo_is_not_reverted(lab, monkeypatch):

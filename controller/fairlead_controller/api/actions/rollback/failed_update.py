@@ -37,7 +37,7 @@ from fairlead_controller.plan.operations import update_undo
 from fairlead_controller.reconcile.operations import make_operation_end_event
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.display.log_excerpts import shorten_excerpt
-from fairlead_wire.errors import Invalid, Missing, Refused
+from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import Principal, Role
 
@@ -100,10 +100,19 @@ class _UpdateUndo:
         )
 
     async def _delete_tag(self, tag: str) -> None:
-        with suppress(Missing, Refused):  # An earlier attempt may have deleted the tag.
+        """Delete a tag, and record the outcome. An error of the registry must not keep the failed update running."""
+        try:
             await self._deps.images.delete(ImageDeletion(tag))
+        except Missing:  # An earlier attempt may have deleted the tag.
+            return
+        except FairleadError as error:
+            kind = "image-not-removed"
+            message = f"Cannot remove image {tag} of a failed update. {error.message} Run `fairlead images rm {tag}`."
+        else:
+            kind = "image-removed"
             message = f"Removed image {tag} of a failed update from the fleet's registry."
-            record = partial(mutations.record_event, at=self._deps.clock.now(), kind="image-removed", message=message)
+        record = partial(mutations.record_event, at=self._deps.clock.now(), kind=kind, message=message)
+        with suppress(Refused):  # A database that is full for a moment is not a reason to refuse the undo.
             await mutations.commit_change(self._deps, record)
 
     def _store_undo(self, plan: Plan, repositories: Repositories) -> AcceptedChange:
