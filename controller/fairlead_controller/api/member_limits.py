@@ -64,6 +64,7 @@ AUDITED_ADDRESSES = Rate("audit entries for kubectl's IP addresses", 1 / 60, 500
 LOGINS = Rate("single sign-on logins", 20 / 3600, 200)
 
 OPEN_CALLS = Capacity("open API calls", 250)
+UPLOADS = Capacity("running uploads", 16)
 TUNNELS = Capacity("dashboard connections", 50, total=MAX_DASHBOARD_CONNECTIONS // 2)
 LIVE_PAGES = Capacity("dashboard pages with live updates", 25, total=MAX_DASHBOARD_CONNECTIONS // 2)
 
@@ -214,6 +215,8 @@ def _build_refusal(member: Member, subject: str, next_step: str) -> Unreachable:
 
 def _list_capacities(call: CallContext) -> Iterator[Capacity]:
     yield OPEN_CALLS
+    if call.method.endswith("/UploadBlob"):
+        yield UPLOADS
     if call.method.endswith("/OpenWebRelay"):
         yield TUNNELS
     if call.is_live_page:

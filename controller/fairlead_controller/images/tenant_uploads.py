@@ -12,10 +12,9 @@ from collections.abc import Iterable, Iterator, Set
 from contextlib import contextmanager
 
 from fairlead_wire.display.formatting import format_size
-from fairlead_wire.errors import Invalid, Refused, Unreachable
+from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.reasons import Reason
 
-MAX_RUNNING = 16
 MAX_PENDING = 1000
 QUOTA_HINT = "ask a fleet admin to raise the tenant's `images` in the cluster spec"
 
@@ -45,18 +44,12 @@ class TenantUploads:
     def track(self, tenant: str, digest: str, size: int, quota_bytes: int) -> Iterator[list[str]]:
         """Count an upload that the block stores, and yield the digests that it displaces.
 
-        Raises `Invalid`, `Refused`, or `Unreachable` if the client should retry.
+        Raises `Invalid` or `Refused`.
         """
         if size < 0:
             raise Invalid(f"Invalid blob size: {size} bytes.", "Upload the blob again.")
         running = self._running[tenant]
         pending = self._pending[tenant]
-        if len(running) >= MAX_RUNNING:
-            raise Unreachable(
-                f"Tenant {tenant} already has {MAX_RUNNING} running uploads.",
-                "Push the image again later.",
-                reason=Reason.RATE_LIMITED,
-            )
         free_bytes = quota_bytes - size - sum(other for _, other in running)
         if free_bytes < 0:
             raise Refused(

@@ -28,10 +28,10 @@ from fairlead.api.v1 import (
 )
 from fairlead.client.connection import Connection
 from fairlead.client.contexts import Context
+from fairlead.client.duplex import Duplex
 from fairlead_controller.api import interceptor, member_limits
 from fairlead_controller.api.actions import verify_image
 from fairlead_controller.grpc_server import values
-from fairlead_controller.images import tenant_uploads
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_testing.applications.agent import run_application_agent
 from fairlead_testing.applications.api import FakeKubernetes
@@ -247,12 +247,39 @@ async def test_the_client_repeats_a_refused_change(server, connect, lower):
     assert (await client.call(web.CreateWebSession, SESSION, 60)).secret
 
 
-def test_too_many_uploads_get_the_error_that_released_clients_retry(monkeypatch):
-    monkeypatch.setattr(tenant_uploads, "MAX_RUNNING", 1)
-    uploads = tenant_uploads.TenantUploads()
-    with uploads.track("shop", "a", 1, 10), pytest.raises(Unreachable) as refusal, uploads.track("shop", "b", 1, 10):
-        pass
-    assert refusal.value.reason == Reason.RATE_LIMITED
+def open_upload(channel):
+    """Start an upload as the CLI does, as a bidirectional call."""
+    serialize = images_pb2.UploadBlobRequest.SerializeToString
+    return channel.stream_stream("/fairlead.api.v1.ImageService/UploadBlob", serialize)()
+
+
+async def test_one_developer_cannot_use_all_uploads_of_the_tenant(server, connect, monkeypatch):
+    started = asyncio.Queue()
+
+    async def stall(*_):
+        started.put_nowait("started")
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(server.deps.images, "add_blob", stall)
+    context = Context("member", server.fleet_endpoint, "", "", "", "")
+    head = images_pb2.UploadBlobRequest(head=images_pb2.BlobHead(digest=f"sha256:{'a' * 64}", size_bytes=1))
+
+    async def read_refusal(stream):
+        with pytest.raises(Unreachable) as refusal:  # Released clients retry only this error.
+            await anext(stream.answers())
+        started.put_nowait(refusal.value.reason)
+
+    async with AsyncExitStack() as stack:
+
+        async def start_upload(channel):
+            stream = Duplex(Connection(context, channel), open_upload(channel))
+            stack.callback(asyncio.create_task(read_refusal(stream)).cancel)
+            await stream.send(head)
+            return await asyncio.wait_for(started.get(), 20)
+
+        busy = await connect("busy", Role.TENANT_DEVELOPER)
+        assert [await start_upload(busy) for _ in range(17)] == ["started"] * 16 + [Reason.RATE_LIMITED]
+        assert await start_upload(await connect("other", Role.TENANT_DEVELOPER)) == "started"
 
 
 class Overlap:
