@@ -124,7 +124,7 @@ def test_runtime_change_names_the_pods_that_lose_data(
     for text in (fairlead(*command, "--dry-run").out, fairlead(*command).err):
         assert [f"shop/{name}" in text for name in ("bare", "cache", "elsewhere")] == [True, True, False], text
     assert "shop/" not in fairlead("node", "label", "web-1", "gpu=a100", "--dry-run").out
-    monkeypatch.setattr("fairlead_controller.api.services.nodes._compute_query_timeout", lambda context: 0)
+    monkeypatch.setattr("fairlead_controller.api.services.nodes.QUERY_TIMEOUT_SECONDS", 0)
     assert "Could not list" in fairlead(*command, "--dry-run").out
 
 

@@ -25,6 +25,7 @@ from fairlead_controller.api.actions.node_impact import QUERY_TIMEOUT_SECONDS, b
 from fairlead_controller.api.actions.preflight import build_finding_message
 from fairlead_controller.api.actions.remove_node import NodeRemover
 from fairlead_controller.api.actions.replace_node import NodeReplacer
+from fairlead_controller.api.deadlines import compute_wait_timeout
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.pagination import SortKey, paginate
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, build_not_found_error, parse_resource_name
@@ -76,12 +77,6 @@ def _read_node_records(repositories: Repositories) -> _NodeRecords:
     nodes = tuple(node for node in repositories.nodes.all() if not node.revoked)
     clusters = {cluster.name: cluster for cluster in repositories.clusters.all()}
     return _NodeRecords(nodes, claims, repositories.nodes.get_last_seen(), clusters)
-
-
-def _compute_query_timeout(context: Any, limit: float = QUERY_TIMEOUT_SECONDS) -> float:
-    """Return how long the call can wait for agents and still respond before the caller's deadline."""
-    remaining: float | None = context.time_remaining()
-    return limit if remaining is None else min(limit, remaining * 0.7)
 
 
 class NodeService(nodes_pb2_grpc.NodeServiceServicer):
@@ -233,7 +228,7 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         labeler = NodeLabeler(self._deps)
         records = await self._deps.store.read(_read_node_records)
         result = await labeler.preview(parse_resource_name(NODES, request.name), request)
-        timeout = _compute_query_timeout(context)
+        timeout = compute_wait_timeout(context, QUERY_TIMEOUT_SECONDS)
         findings, impact, drains = await asyncio.gather(
             labeler.run_preflight(result),
             labeler.inspect_impact(result, timeout),
@@ -266,7 +261,7 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
             replacement = await self._replacer.preview(name, request)
         impact = await self._inspect_impact(replacement.membership.node, context, is_replaced=True)
         if request.validate_only:
-            timeout = _compute_query_timeout(context)
+            timeout = compute_wait_timeout(context, QUERY_TIMEOUT_SECONDS)
             impact.warnings.extend(await self._replacer.warn_about_firewalls(replacement, timeout))
             impact.warnings.extend(replace_node.warn_about_settings(replacement))
         else:
@@ -284,12 +279,14 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
     async def _wait_if_unresponsive(self, name: str, context: Any) -> None:
         """Wait until a failed node counts as unreachable, within the call's deadline."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(_compute_query_timeout(context, DETECTION_TIMEOUT_SECONDS)):
+            async with asyncio.timeout(compute_wait_timeout(context, DETECTION_TIMEOUT_SECONDS)):
                 await self._forgetter.wait_if_unresponsive(name)
 
     async def _inspect_impact(self, node: Node, context: Any, is_replaced: bool = False) -> nodes_pb2.NodeImpact:
         """Return the volumes, pods and snapshots that a leaving node strands, within the call's deadline."""
-        impact = await inspect_departure(self._deps, node, _compute_query_timeout(context), is_replaced)
+        impact = await inspect_departure(
+            self._deps, node, compute_wait_timeout(context, QUERY_TIMEOUT_SECONDS), is_replaced
+        )
         return build_impact_message(impact)
 
     def _build_node_message(self, node: Node, records: _NodeRecords) -> nodes_pb2.Node:
