@@ -12,13 +12,14 @@ import gzip
 import io
 import json
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from fairlead_agent.components.api_resources import DISCOVERY, Resource, list_stored_resources
 from fairlead_agent.kubernetes.client import PAGE_SIZE, Document, KubernetesApi
 from fairlead_agent.kubernetes.errors import ApiFailure
 from fairlead_wire.images.mentions import find_image_names
+from fairlead_wire.images.tenant_names import is_tenant_image
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
 from fairlead_wire.protocol.workload_images import WorkloadImage, WorkloadImages
 
@@ -34,13 +35,19 @@ WORKLOADS = (
     *(Resource("", "v1", plural) for plural in ("replicationcontrollers", "podtemplates", "pods")),
 )
 """Owners come first. An image that moves to a dependent during the search is then still found."""
+_PODS = Resource("", "v1", "pods")
 _SECRETS = Resource("", "v1", "secrets")
 _CONFIG_MAPS = Resource("", "v1", "configmaps")
 
 
-async def find_workload_images(api: KubernetesApi, is_wanted: Callable[[str], bool]) -> WorkloadImages:
-    """Return the wanted images that the cluster's objects name. A failed request makes the result incomplete."""
-    search = _Search(api, is_wanted)
+async def find_workload_images(
+    api: KubernetesApi, is_wanted: Callable[[str], bool], tenant_prefixes: Mapping[str, str] | None = None
+) -> WorkloadImages:
+    """Return the wanted images that the cluster's objects name. A failed request makes the result incomplete.
+
+    `tenant_prefixes` has the image prefix of each tenant's namespace.
+    """
+    search = _Search(api, is_wanted, tenant_prefixes or {})
     for resource in (_SECRETS, _CONFIG_MAPS):
         await search.read(resource, _read_helm_manifests, HELM_PAGE_SIZE, labelSelector="owner=helm")
     for resource in (*await search.discover_custom_resources(), *WORKLOADS):
@@ -55,6 +62,7 @@ class _Search:
 
     api: KubernetesApi
     is_wanted: Callable[[str], bool]
+    tenant_prefixes: Mapping[str, str]
     users: dict[str, str] = field(default_factory=dict)
     failure: str = ""
 
@@ -81,7 +89,12 @@ class _Search:
     def _add_page(self, resource: Resource, page: Document, read_text: Callable[[Document], str]) -> None:
         for item in get_list(page, "items"):
             path = "/".join(filter(None, (get_field(item, "metadata", key) for key in ("namespace", "name"))))
-            for name in filter(self.is_wanted, find_image_names(read_text(item)) - self.users.keys()):
+            names = find_image_names(read_text(item))
+            if prefix := self.tenant_prefixes.get(get_field(item, "metadata", "namespace")):
+                names = {name for name in names if name.startswith(prefix) or not is_tenant_image(name)}
+                if resource == _PODS:
+                    names |= _find_foreign_images(item, prefix)
+            for name in filter(self.is_wanted, names - self.users.keys()):
                 if len(self.users) >= MAX_IMAGES:
                     self._record_failure(f"the workloads name more than {MAX_IMAGES} images")
                     return
@@ -99,6 +112,17 @@ def _describe_status(failure: ApiFailure) -> str:
 def _read_desired_state(item: Document) -> str:
     """Return the fields from which pods start. A status has the digests of running images, which no new pod needs."""
     return json.dumps([item.get(key) for key in ("spec", "template", "data")])
+
+
+def _find_foreign_images(pod: Document, prefix: str) -> set[str]:
+    """Return the images outside a tenant's prefix that its pod has, as after a change of the namespace's owner.
+
+    The admission policy refuses other tenants' images in new pods. If any other mention counted, a tenant could fill
+    the image quota of another tenant.
+    """
+    containers = (item for key in ("initContainers", "containers") for item in get_list(pod, "spec", key))
+    images = (get_field(container, "image") or "" for container in containers)
+    return {name for image in images if prefix not in image for name in find_image_names(image)}
 
 
 def _read_helm_manifests(item: Document) -> str:

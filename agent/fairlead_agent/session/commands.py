@@ -166,8 +166,9 @@ def is_read_only(instruction: session_pb2.Instruction) -> bool:
 
 async def _find_workload_images(apiserver: HttpClient, command: ControllerCommand) -> Result:
     """Return those of the requested images that the cluster can start."""
-    names = set(command.instruction.find_workload_images.names)
-    found = await find_workload_images(KubernetesApi(apiserver), names.__contains__)
+    request = command.instruction.find_workload_images
+    names = set(request.names)
+    found = await find_workload_images(KubernetesApi(apiserver), names.__contains__, dict(request.tenant_prefixes))
     if not found.is_complete:  # The controller then tries another node.
         raise HostFailure(found.failure)
     return Result(workload_images=to_message(found, listing_pb2.WorkloadImages))
