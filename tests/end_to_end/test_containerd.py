@@ -134,7 +134,7 @@ def test_public_image_names_resolve_to_a_private_mirror_and_to_the_fleet_despite
             build_small_pod("mirrored", "quay.io/example/app:1"), build_small_pod("pushed", "quay.io/example/pushed:1")
         )
     assert {path.split("/")[4] for path in mirror.paths} == {"app"}
-    run("images", "rm", "quay.io/example/pushed:1", "--force", "--yes")
+    run("images", "rm", "quay.io/example/pushed:1", "--yes")
     run("registry", "rm", host, "--yes")
     eventually(lambda: "mirror-secret" not in read_sources(), "the password is deleted", 30)
     run("registry", "rm", "quay.io", "--yes")

@@ -147,8 +147,8 @@ def test_prune_keeps_what_a_workload_may_use(beside, fairlead: Run, images: Stor
 
     agent.failing_pages = {("pods", 1)}
     beside.do(prune_expired_images(beside.server.deps))
-    fairlead("images", "prune", "--yes").expect_error("cluster lab")
-    assert OLD in images.all()
+    result = fairlead("images", "prune", "--yes")
+    assert (result.code, "cluster lab" in result.err, OLD in images.all()) == (0, True, True)
 
 
 def test_garbage_collection_keeps_a_superseded_build_that_a_workload_may_use(

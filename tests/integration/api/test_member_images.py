@@ -215,7 +215,7 @@ def test_push_deletes_the_oldest_tag_that_no_workload_uses(
     fill_quota(shop)
     agent.objects["replicasets"] = [
         build_workload("shop-staging", f"{SHOP}web:1"),
-        build_workload("blog", f"{BLOG}web:2"),
+        build_workload("blog", f"{SHOP}web:2"),
     ]
     assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
 
@@ -249,20 +249,28 @@ def refuse(call: Any, *arguments: Any) -> str:
     return refusal.value.reason
 
 
+def expect_admin_warning(fairlead: Run, reference: str, *terms: str) -> None:
+    """Check that an admin deletes an image without --force, and gets a warning with these terms."""
+    result = fairlead("images", "rm", reference, "--yes")
+    assert result.code == 0, result.err
+    assert all(term in result.err.partition("Warning: ")[2] for term in terms), result.err
+
+
 def expect_no_deletion(beside: ThreadedServer, shop: Member, fairlead: Run, *terms: str) -> None:
-    """Check that a full quota stays as it is, and that an admin's error has these terms."""
+    """Check that a full quota stays as it is, and that an admin's warning has these terms."""
     assert refuse(shop.push, f"{SHOP}web:4", build_version(4)) == UNKNOWN
     assert refuse(shop.delete, WEB_1) == UNKNOWN
-    fairlead("images", "rm", WEB_1, "--yes").expect_error("--force", *terms)
+    beside.do(upload_image(beside.server.images, "tool:1", build_small_image(b"tool")))
+    expect_admin_warning(fairlead, "tool:1", *terms)
     assert list_tags(beside) == ["web:1", "web:2", "web:3"]
 
 
-def add_other_cluster(beside: ThreadedServer, fairlead: Run, spec: Path) -> FakeAgent:
-    other = beside.agent("other-1")
+def add_other_cluster(beside: ThreadedServer, fairlead: Run, spec: Path, *options: str, **agent: Any) -> FakeAgent:
+    other = beside.agent("other-1", **agent)
     spec.with_name("other.yaml").write_text(
         "{apiVersion: fairlead/v1, kind: Cluster, metadata: {name: other}, spec: {kubernetes: v1.37.2}}"
     )
-    result = fairlead("apply", "-f", "other.yaml", "--yes")
+    result = fairlead("apply", "-f", "other.yaml", "--yes", *options)
     assert result.code == 0, result.err
     return other
 
@@ -288,8 +296,30 @@ def test_push_keeps_an_image_that_any_namespace_uses(
     ]
     assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
     assert refuse(shop.delete, WEB_1) == Reason.IMAGE_PINNED
-    fairlead("images", "rm", WEB_1, "--yes").expect_error("finance/ledger", "--force")
-    assert fairlead("images", "rm", WEB_1, "--yes", "--force").code == 0
+    expect_admin_warning(fairlead, WEB_1, "finance/ledger")
+    assert not fairlead("images", "rm", f"{SHOP}web:3", "--yes").err
+    assert list_tags(beside) == ["web:4"]
+
+
+def test_admin_deletes_an_image_in_time_while_a_cluster_hangs(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent, fairlead: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shop.push(WEB_1, build_version(1))
+    agent.before_search = asyncio.Event().wait
+    monkeypatch.setattr("fairlead_controller.api.services.images.WARNING_TIMEOUT_SECONDS", 0.05)
+    expect_admin_warning(fairlead, WEB_1, "cluster lab")
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_tenant_cannot_keep_the_images_of_another_tenant(shop: Member, agent: FakeAgent) -> None:
+    fill_quota(shop)
+    mentions = [{"image": "nginx", "args": [f"{SHOP}web:2"]}, {"image": f"{BLOG}web {SHOP}web:2"}]
+    admitted_earlier = [{"image": WEB_1}]
+    agent.objects["pods"] = [
+        {"metadata": {"namespace": "blog"}, "spec": {"containers": containers}}
+        for containers in (mentions, admitted_earlier)
+    ]
+    assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
 
 
 @pytest.mark.usefixtures("no_minimum_age")
@@ -299,10 +329,32 @@ def test_push_keeps_an_image_that_another_cluster_may_use(
     fill_quota(shop)
     other = add_other_cluster(beside, fairlead, spec)
     other.listing_error = "other-1 is overloaded"
-    expect_no_deletion(beside, shop, fairlead, "cluster other", "overloaded")
+    assert refuse(shop.push, f"{SHOP}web:4", build_version(4)) == UNKNOWN
     other.listing_error = ""
     other.objects["cronjobs"] = [build_workload("finance", WEB_1)]
     assert shop.push(f"{SHOP}web:4", build_version(4)) == [f"{SHOP}web:2"]
+    assert refuse(shop.delete, WEB_1) == Reason.IMAGE_PINNED
+
+
+def test_member_deletes_an_image_while_another_cluster_is_down(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent, fairlead: Run, spec: Path
+) -> None:
+    fill_quota(shop)
+    add_other_cluster(beside, fairlead, spec).listing_error = "other-1 is overloaded"
+    agent.objects["pods"] = [build_workload("shop", WEB_1)]
+    assert refuse(shop.delete, WEB_1) == Reason.IMAGE_PINNED
+    shop.delete(f"{SHOP}web:2")
+    assert list_tags(beside) == ["web:1", "web:3"]
+
+
+@pytest.mark.usefixtures("no_minimum_age")
+def test_push_makes_room_while_another_cluster_is_being_created(
+    beside: ThreadedServer, shop: Member, fairlead: Run, spec: Path
+) -> None:
+    fill_quota(shop)
+    other = add_other_cluster(beside, fairlead, spec, "--no-wait", report=lambda assignment: [])
+    other.listing_error = "connection refused"
+    assert shop.push(f"{SHOP}web:4", build_version(4)) == [WEB_1]
 
 
 @pytest.mark.usefixtures("no_minimum_age")
@@ -330,7 +382,7 @@ def test_nothing_is_deleted_after_a_failed_page_or_with_old_agents(
     agent.failing_pages = set()
     node = beside.store(lambda stored: stored.nodes.get_by_name("lab-1"))
     beside.store(lambda stored: stored.nodes.put(replace(node, facts=replace(node.facts, capabilities=()))))
-    expect_no_deletion(beside, shop, fairlead, "fairlead agents upgrade")
+    expect_no_deletion(beside, shop, fairlead, "agents", "cluster lab")
 
 
 @pytest.mark.usefixtures("no_minimum_age")
@@ -340,7 +392,7 @@ def test_nothing_is_deleted_while_a_restore_can_be_undone(
     fill_quota(shop)
     for kind, phase in ((OperationKind.RESTORE, AWAITING_CONFIRMATION), (OperationKind.RECOVER, HALTED)):
         set_phase(beside, monkeypatch, kind, phase)
-        expect_no_deletion(beside, shop, fairlead, "fairlead rollout confirm lab")
+        expect_no_deletion(beside, shop, fairlead, "cluster lab", "not confirmed")
     set_phase(beside, monkeypatch, OperationKind.RESTORE, DISCARDING)
     assert shop.push(f"{SHOP}web:4", build_version(4)) == [WEB_1]
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 import grpc
@@ -146,15 +145,18 @@ async def test_preview_reports_that_images_were_not_checked(lab: RestorableClust
     assert len(set(filter(None, reasons))) == 3
 
 
-async def test_images_stay_until_a_restore_is_confirmed(
+async def test_use_of_images_is_unknown_until_a_restore_is_confirmed(
     lab: RestorableCluster, anna: RestoreClient, admin: grpc.aio.Channel
 ) -> None:
-    await upload_image(lab.server.images, "shop:1", build_small_image(b"ran before the restore"))
-    delete = partial(ImageServiceStub(admin).DeleteFleetImage, DeleteFleetImageRequest(reference="shop:1"))
+    async def has_warning() -> bool:
+        await upload_image(lab.server.images, "shop:1", build_small_image(b"ran before the restore"))
+        response = await ImageServiceStub(admin).DeleteFleetImage(DeleteFleetImageRequest(reference="shop:1"))
+        return bool(response.warnings)
+
     await anna.finish(anna.restore())
-    assert await anna.get_reason(delete()) == "IMAGE_USE_UNKNOWN"
+    assert await has_warning()
     await anna.confirm()
-    await delete()
+    assert not await has_warning()
 
 
 async def test_unusable_snapshots_are_refused_before_anything_stops(

@@ -166,7 +166,7 @@ def rm(
         ),
     ] = "",
     force: Annotated[
-        bool, typer.Option("--force", help="Also delete images in use, and the builds that clusters need.")
+        bool, typer.Option("--force", help="Also delete the builds that clusters need to add nodes or to roll back.")
     ] = False,
     output: OutputOption = OutputFormat.TABLE,
     yes: YesFlag = False,
@@ -177,8 +177,7 @@ def rm(
     Builds that a cluster needs are kept unless you add --force. Copies on nodes are not deleted. Layers that no other
     image uses are deleted to free disk space. If a layer was uploaded in the last hour, its space is freed later.
 
-    An image that a workload can still start requires --force. So does any image while a cluster is unreachable or a
-    restore is not confirmed.
+    A tenant's member needs --force to delete an image that a workload uses.
     """
     tenant = _find_tenant(context)
     references = [_qualify_name(name, tenant) for name in names]
@@ -200,6 +199,7 @@ def rm(
             results.append({"reference": reference, "freed_bytes": response.freed_bytes, "kept_builds": kept_builds})
             if output is OutputFormat.TABLE:
                 print_out(_format_deletion(reference, platform, response))
+            _print_warnings(response.warnings)
 
     run_with_client(context, delete_images)
     if output is not OutputFormat.TABLE:
@@ -219,10 +219,11 @@ def prune(
         response: images_pb2.PruneFleetImagesResponse = run_with_client(
             context, lambda client: client.call(client.images.PruneFleetImages, request, DELETE_TIMEOUT_SECONDS)
         )
+        _print_warnings(response.warnings)
         return response
 
     result = send(images_pb2.PruneFleetImagesRequest(dry_run=True))
-    summary = "The fleet's registry has no superseded images."
+    summary = "No image was deleted." if result.warnings else "The fleet's registry has no superseded images."
     if result.images:
         table = format_images_table(images_pb2.ListFleetImagesResponse(images=result.images), time.time())
         if dry_run:
@@ -351,6 +352,11 @@ async def _find_images(client: Client, references: Sequence[str], platform: str)
                 reason=Reason.IMAGE_NOT_FOUND,
             )
     return images_pb2.ListFleetImagesResponse(images=images)
+
+
+def _print_warnings(warnings: Sequence[str]) -> None:
+    for warning in warnings:
+        print_err(f"Warning: {warning}")
 
 
 def _format_deletion(reference: str, platform: str, response: images_pb2.DeleteFleetImageResponse) -> str:

@@ -9,6 +9,7 @@ from fairlead.agent.v1 import session_pb2
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.views.cluster_status import list_cluster_nodes
+from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_wire.errors import FairleadError, Unreachable
@@ -22,13 +23,17 @@ async def list_control_plane_nodes(deps: ApiDependencies, cluster: str, componen
     stored_cluster = await deps.store.read(partial(read_cluster, name=cluster))
     state = await deps.reconciler.read_state(stored_cluster)
 
-    def is_unhealthy(node: Node) -> bool:
-        assignment = state.assignments.get(node.id)
-        task = assignment.find_task(component) if assignment else None
-        return task is None or not get_task_status(state.get_observations(node.id), task).is_settled
-
     nodes = [node for claim, node in list_cluster_nodes(state) if claim.role is NodeRole.CONTROL_PLANE]
-    return sorted(nodes, key=lambda node: (is_unhealthy(node), node.id in state.fleet.slow, node.name))
+    return sorted(
+        nodes, key=lambda node: (not is_healthy(state, node.id, component), node.id in state.fleet.slow, node.name)
+    )
+
+
+def is_healthy(state: ClusterState, node_id: str, component: str) -> bool:
+    """Return whether a node has last reported its assigned version of a component as healthy."""
+    assignment = state.assignments.get(node_id)
+    task = assignment.find_task(component) if assignment else None
+    return task is not None and get_task_status(state.get_observations(node_id), task).is_settled
 
 
 async def run_on_control_plane(

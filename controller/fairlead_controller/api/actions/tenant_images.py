@@ -17,7 +17,12 @@ from dataclasses import dataclass
 import structlog
 
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
-from fairlead_controller.api.actions.used_images import UnknownImageUse, find_deletion_users, find_used_images
+from fairlead_controller.api.actions.used_images import (
+    UnknownImageUse,
+    find_used_images,
+    list_deleted_names,
+    search_images,
+)
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.images.fleet_images import BLOB_GRACE_SECONDS
 from fairlead_controller.images.image_config import parse_image_config
@@ -166,7 +171,7 @@ class TenantImages:
             if has_build_tag(reference) and reference not in before:
                 raise Invalid(f"Cannot delete the build tag {reference}.", "Delete the image's tag instead.")
             if reference in before and not deletion.force:
-                await self._require_unused(deletion)
+                await self._require_unused(scope, deletion)
 
             async def delete_tag_and_blobs() -> None:
                 # Only an admin can delete the builds that a cluster needs.
@@ -212,13 +217,18 @@ class TenantImages:
                     break
         return content
 
-    async def _require_unused(self, deletion: ImageDeletion) -> None:
-        """Raise `Refused` if a deletion may break a workload. The error does not name the workload."""
+    async def _require_unused(self, scope: TenantScope, deletion: ImageDeletion) -> None:
+        """Raise `Refused` if a deletion may break a workload. The error does not name the workload.
+
+        A member cannot see or fix other clusters, so only the tenant's own cluster must be reachable.
+        """
         try:
-            users = await find_deletion_users(self._deps, deletion)
+            search = await search_images(self._deps, list_deleted_names(self._deps, deletion))
+            if scope.cluster in search.failures:
+                raise search.failures[scope.cluster]
         except UnknownImageUse as unknown:
             raise unknown.hide_details("Try again later, or add --force.") from None
-        if users:
+        if search.users:
             raise Refused(
                 f"Cannot delete {deletion.reference}: a workload uses the image, or needs it for a rollback.",
                 "Delete that workload or its old ReplicaSet first. To delete the image anyway, add --force.",

@@ -1,31 +1,34 @@
-"""Decides whether anything can still start an image. Every path that deletes images from the registry asks here.
+"""Decides whether anything can still start an image. Retention and `fairlead images rm` use this decision.
 
 All nodes pull from one registry, so the search covers every cluster: its objects, and the manifests and charts of the
-revisions that a rollback can apply. The search fails if any part of that view is missing or may be rolled back. A
-restore can start while the agents search, so that condition is checked before and afterward.
+revisions that a rollback can apply. Retention deletes nothing if any part of that view is missing or may be rolled
+back. A restore can start while the agents search, so that condition is checked before and afterward.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Set
+from dataclasses import dataclass, field
+from functools import partial
 
 import structlog
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
-from fairlead_controller.api.actions.control_planes import list_control_plane_nodes, run_on_control_plane
+from fairlead_controller.api.actions.control_planes import is_healthy, list_control_plane_nodes, run_on_control_plane
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.images.image_names import list_all_names, list_names
 from fairlead_controller.images.tag_changes import apply_changes, plan_deletion
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.fleet_image import ImageDeletion, TaggedImages
 from fairlead_controller.model.phased_operation import DISCARDING
 from fairlead_controller.plan.catalog import APISERVER
-from fairlead_controller.reconcile.pinned_images import list_kept_revisions, list_pinned_images
+from fairlead_controller.reconcile.pinned_images import list_kept_revisions
 from fairlead_controller.spec.named_images import find_named_images
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import FairleadError, Refused
-from fairlead_wire.images.build_tags import strip_build_tag
+from fairlead_wire.images.tenant_names import format_tenant_prefix
 from fairlead_wire.protocol.codec import from_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.workload_images import WorkloadImages
@@ -43,6 +46,7 @@ class UnknownImageUse(Refused):
     def __init__(self, cause: str, details: str, next_step: str) -> None:
         super().__init__(f"{_PREFIX}: {details}. No image was deleted.", next_step, reason=Reason.IMAGE_USE_UNKNOWN)
         self.cause = cause
+        self.details = details
 
     def hide_details(self, next_step: str) -> Refused:
         """Log the details, and return the error for a tenant's member."""
@@ -50,53 +54,70 @@ class UnknownImageUse(Refused):
         return Refused(f"{_PREFIX}: {self.cause}. No image was changed.", next_step, reason=Reason.IMAGE_USE_UNKNOWN)
 
 
-async def find_used_images(deps: ApiDependencies, names: Set[str]) -> dict[str, str]:
-    """Return those of these image names that anything can start, each with one of its users.
+@dataclass(frozen=True)
+class ImageSearch:
+    """`users` has one user of each image name in use. `failures` has the clusters that may have more, by name."""
 
-    Only fleet admins may see the users. Raises `UnknownImageUse`.
+    users: Mapping[str, str] = field(default_factory=dict)
+    failures: Mapping[str, UnknownImageUse] = field(default_factory=dict)
+
+
+async def search_images(deps: ApiDependencies, names: Set[str], timeout_seconds: float | None = None) -> ImageSearch:
+    """Search every cluster for the users of these image names. Only fleet admins may see the result.
+
+    `timeout_seconds` limits the wait for the agents. Raises `UnknownImageUse` after a restore of the controller.
     """
     if not names:
-        return {}
-    clusters = await deps.store.read(_read_confirmed_clusters)
-    claimed = {claim.cluster for claim in await deps.store.read(lambda repositories: repositories.claims.all())}
-    searches = (_search_cluster(deps, cluster.name, names) for cluster in clusters if cluster.name in claimed)
+        return ImageSearch()
     users: dict[str, str] = {}
-    for result in await asyncio.gather(*searches, return_exceptions=True):
-        if isinstance(result, BaseException):
-            raise result
-        users |= result
-    revisions = await deps.store.read(_read_revisions)
-    return await asyncio.to_thread(find_named_images, revisions, names) | users
+    failures: dict[str, UnknownImageUse] = {}
+
+    async def search(cluster: Cluster) -> None:
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                users.update(await _search_cluster(deps, cluster, names))
+        except TimeoutError:
+            failures[cluster.name] = _build_unreadable_error(cluster.name, "the search timed out")
+        except UnknownImageUse as unknown:
+            failures[cluster.name] = unknown
+
+    clusters = await deps.store.read(_read_clusters)
+    failures |= _find_unconfirmed_restores(clusters)
+    await asyncio.gather(*(search(cluster) for cluster in clusters if cluster.name not in failures))
+    clusters, revisions = await deps.store.read(_read_clusters_and_revisions)
+    named = await asyncio.to_thread(find_named_images, revisions, names)
+    return ImageSearch(named | users, failures | _find_unconfirmed_restores(clusters))
 
 
-async def find_deletion_users(deps: ApiDependencies, deletion: ImageDeletion) -> dict[str, str]:
-    """Return the names that a deletion would break, each with a user. Raises `Missing` or `Refused`."""
+async def find_used_images(deps: ApiDependencies, names: Set[str]) -> Set[str]:
+    """Return those of these image names that anything can start. Raises `UnknownImageUse`."""
+    search = await search_images(deps, names)
+    if search.failures:
+        raise search.failures[min(search.failures)]
+    return search.users.keys()
+
+
+def list_deleted_names(deps: ApiDependencies, deletion: ImageDeletion) -> set[str]:
+    """Return the image names that a deletion would break. Raises `Missing` or `Refused`."""
     before = deps.images.expected
     after = apply_changes(before, plan_deletion(before, deletion, frozenset()))
     names = list_all_names(before) - list_all_names(after)
     if deletion.platform:  # The tag stays, but its pods can run on that platform.
         names.add(deletion.reference)
-    return await find_used_images(deps, names)
+    return names
 
 
-async def require_unused_image(deps: ApiDependencies, deletion: ImageDeletion) -> None:
-    """Raise `Refused` if a fleet admin's deletion without `force` may break a workload. Also raises `Missing`.
-
-    Components and add-ons run pinned builds, which stay. Their tags can therefore be deleted while a cluster is down.
-    """
-    if deletion.force or deletion.reference in map(strip_build_tag, await deps.store.read(list_pinned_images)):
-        return
-    force_hint = "To delete the image anyway, add --force."
+async def list_deletion_warnings(deps: ApiDependencies, names: Set[str], timeout_seconds: float) -> list[str]:
+    """Return a fleet admin's warnings about the workloads that may need these deleted image names."""
     try:
-        users = await find_deletion_users(deps, deletion)
+        search = await search_images(deps, names, timeout_seconds)
     except UnknownImageUse as unknown:
-        raise Refused(unknown.message, f"{unknown.next_step} {force_hint}", reason=Reason.IMAGE_USE_UNKNOWN) from None
-    if users:
-        raise Refused(
-            f"Cannot delete {deletion.reference}: {min(users.values())} can still start the image.",
-            f"Change or delete that object first. {force_hint}",
-            reason=Reason.IMAGE_PINNED,
-        )
+        return [f"{_PREFIX}: {unknown.details}."]
+    warnings = [
+        f"The deleted image {name} is used by {user}. Push the image again, or new pods may not start."
+        for name, user in sorted(search.users.items())
+    ]
+    return warnings + [f"{_PREFIX}: {failure.details}." for _, failure in sorted(search.failures.items())]
 
 
 async def select_unused_builds(deps: ApiDependencies, builds: TaggedImages) -> set[str]:
@@ -117,51 +138,84 @@ def require_confirmed_fleet(repositories: Repositories) -> None:
         raise UnknownImageUse(cause, cause, "Review `fairlead fleet show`, and run `fairlead fleet confirm`.")
 
 
-def _read_confirmed_clusters(repositories: Repositories) -> Sequence[Cluster]:
-    """Return the clusters that are not being deleted. Raises `UnknownImageUse` while a restore can be undone."""
+def _read_clusters(repositories: Repositories) -> list[Cluster]:
+    """Return the clusters that are not being deleted. Raises `UnknownImageUse`."""
     require_confirmed_fleet(repositories)
-    clusters = [cluster for cluster in repositories.clusters.all() if cluster.phase is ClusterPhase.ACTIVE]
-    for cluster in clusters:
-        if cluster.phased is not None and cluster.phased.phase != DISCARDING:
-            raise UnknownImageUse(
-                "an etcd restore or recovery is not confirmed",
-                f"the {cluster.phased.noun} of cluster {cluster.name} is not confirmed",
-                f"When the {cluster.phased.noun} has finished, run `fairlead rollout confirm {cluster.name}`.",
-            )
-    return clusters
+    return [cluster for cluster in repositories.clusters.all() if cluster.phase is ClusterPhase.ACTIVE]
 
 
-def _read_revisions(repositories: Repositories) -> list[Cluster]:
-    """Return the revisions that run, or that a rollback can apply, oldest first. Raises `UnknownImageUse`."""
+def _find_unconfirmed_restores(clusters: list[Cluster]) -> dict[str, UnknownImageUse]:
+    """Return an error for each cluster whose restore or recovery can be undone."""
+    return {
+        cluster.name: UnknownImageUse(
+            "an etcd restore or recovery is not confirmed",
+            f"the {cluster.phased.noun} of cluster {cluster.name} is not confirmed",
+            f"When the {cluster.phased.noun} has finished, run `fairlead rollout confirm {cluster.name}`.",
+        )
+        for cluster in clusters
+        if cluster.phased is not None and cluster.phased.phase != DISCARDING
+    }
+
+
+def _read_clusters_and_revisions(repositories: Repositories) -> tuple[list[Cluster], list[Cluster]]:
+    """Also return the revisions that run, or that a rollback can apply, oldest first. Raises `UnknownImageUse`."""
+    clusters = _read_clusters(repositories)
     revisions = (
         repositories.clusters.get(cluster.name, number)
-        for cluster in _read_confirmed_clusters(repositories)
+        for cluster in clusters
         for number in sorted(list_kept_revisions(cluster, ()))
     )
-    return [revision for revision in revisions if revision is not None]
+    return clusters, [revision for revision in revisions if revision is not None]
 
 
-async def _search_cluster(deps: ApiDependencies, cluster: str, names: Set[str]) -> dict[str, str]:
+async def _search_cluster(deps: ApiDependencies, cluster: Cluster, names: Set[str]) -> dict[str, str]:
     """Return the names that a cluster's objects use, each with one object. Raises `UnknownImageUse`."""
-    instruction = session_pb2.Instruction(find_workload_images=listing_pb2.FindWorkloadImages(names=sorted(names)))
+    request = listing_pb2.FindWorkloadImages(names=sorted(names), tenant_prefixes=_list_tenant_prefixes(cluster))
+    instruction = session_pb2.Instruction(find_workload_images=request)
     try:
-        nodes = await list_control_plane_nodes(deps, cluster, APISERVER)
+        if await _has_no_objects(deps, cluster):
+            return {}
+        nodes = await list_control_plane_nodes(deps, cluster.name, APISERVER)
         is_outdated = bool(nodes) and all(Capability.WORKLOAD_IMAGES not in node.facts.capabilities for node in nodes)
         if is_outdated:
             raise UnknownImageUse(
                 "the agents of a cluster are too old",
-                f"the control plane agents of cluster {cluster} are too old",
+                f"the control plane agents of cluster {cluster.name} are too old",
                 "Run `fairlead agents upgrade`.",
             )
-        _, result = await run_on_control_plane(deps, cluster, APISERVER, instruction, SEARCH_TIMEOUT_SECONDS)
+        _, result = await run_on_control_plane(deps, cluster.name, APISERVER, instruction, SEARCH_TIMEOUT_SECONDS)
     except UnknownImageUse:
         raise
     except FairleadError as error:
-        raise _build_unreadable_error(cluster, error.message) from None
+        raise _build_unreadable_error(cluster.name, error.message) from None
     found = from_message(result.workload_images, WorkloadImages)
     if not found.is_complete:
-        raise _build_unreadable_error(cluster, found.failure)
-    return {image.name: f"{image.user} in cluster {cluster}" for image in found.images}
+        raise _build_unreadable_error(cluster.name, found.failure)
+    return {image.name: f"{image.user} in cluster {cluster.name}" for image in found.images}
+
+
+def _list_tenant_prefixes(cluster: Cluster) -> dict[str, str]:
+    """Return the image prefix of each namespace in which the admission policy refuses other tenants' images."""
+    owners = cluster.spec.spec.tenant_namespaces if cluster.edition >= Edition.TENANT_MEMBERS else {}
+    return {namespace: format_tenant_prefix(cluster.name, tenant) for namespace, tenant in owners.items()}
+
+
+async def _has_no_objects(deps: ApiDependencies, cluster: Cluster) -> bool:
+    """Return whether a cluster has no nodes, or is being created and has no healthy API server yet."""
+    state = await deps.reconciler.read_state(cluster)
+    claims = state.fleet.list_claims(cluster.name)
+    if any(is_healthy(state, claim.node_id, APISERVER) for claim in claims):
+        return False
+    return not claims or await deps.store.read(partial(_is_being_created, cluster.name))
+
+
+def _is_being_created(cluster: str, repositories: Repositories) -> bool:
+    """Return whether the cluster's first operation is running. A repeated apply starts another with revision 1."""
+    revision = repositories.clusters.get_revision(cluster, 1)
+    running = repositories.operations.list_running(cluster)
+    return revision is not None and any(
+        item.revision == 1 and item.created_at == revision.first_accepted_at for item in running
+    )
 
 
 def _build_unreadable_error(cluster: str, failure: str) -> UnknownImageUse:

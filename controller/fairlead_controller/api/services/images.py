@@ -14,11 +14,18 @@ from fairlead_controller.api.actions.missing_images import NodeImageService
 from fairlead_controller.api.actions.prune_images import delete_tags, describe_pruned, select_prunable
 from fairlead_controller.api.actions.running_images import describe_running_images, require_running_layer
 from fairlead_controller.api.actions.tenant_images import TenantImages, get_quota_bytes
-from fairlead_controller.api.actions.used_images import require_unused_image
+from fairlead_controller.api.actions.used_images import (
+    UnknownImageUse,
+    list_deleted_names,
+    list_deletion_warnings,
+    require_confirmed_fleet,
+)
 from fairlead_controller.api.actions.verify_image import hide_nodes, verify_image
+from fairlead_controller.api.deadlines import compute_wait_timeout
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
+from fairlead_controller.images.image_names import list_names
 from fairlead_controller.model.fleet_image import FleetImage, ImageDeletion
 from fairlead_controller.model.tenant_images import count_image_bytes, format_image_prefix
 from fairlead_controller.plan.rollout.superseded_images import select_superseded
@@ -31,6 +38,8 @@ MAX_CHUNK_BYTES = 256 * 1024
 MAX_DIGESTS = 10_000
 # A client that is idle for this long has disconnected or hangs, and its upload occupies disk space.
 UPLOAD_IDLE_TIMEOUT_SECONDS = 60.0
+# A deletion waits this long for the search that its warnings need.
+WARNING_TIMEOUT_SECONDS = 5.0
 UPLOAD_ORDER_HINT = "Send the digest and size in the first message, then only data."
 
 
@@ -177,20 +186,32 @@ class ImageService(NodeImageService):
         reference = str(parse_image_name(request.reference))
         platform = normalize_platform(request.platform)
         deletion = ImageDeletion(reference, platform, request.force)
+        names: set[str] = set()
         if tenant := get_caller().tenant:
             result = await self._tenants.delete(tenant, deletion)
         else:
-            await require_unused_image(self._deps, deletion)
+            names = list_deleted_names(self._deps, deletion)
             result = await self._deps.images.delete(deletion)
+            builds = self._deps.images.expected.builds
+            names -= list_names({name: builds.get(name, {}) for name in result.kept_builds})
         subject = f"{reference} ({platform})" if platform else reference
         await self._record_event("image-removed", f"Removed image {subject} from the fleet's registry.")
-        return images_pb2.DeleteFleetImageResponse(freed_bytes=result.freed_bytes, kept_builds=result.kept_builds)
+        warnings = await list_deletion_warnings(
+            self._deps, names, compute_wait_timeout(context, WARNING_TIMEOUT_SECONDS)
+        )
+        return images_pb2.DeleteFleetImageResponse(
+            freed_bytes=result.freed_bytes, kept_builds=result.kept_builds, warnings=warnings
+        )
 
     async def PruneFleetImages(
         self, request: images_pb2.PruneFleetImagesRequest, context: Any
     ) -> images_pb2.PruneFleetImagesResponse:
-        """Delete or list the images of superseded releases."""
-        tags = await select_prunable(self._deps, select_superseded)
+        """Delete or list the images of superseded releases. Images whose use is unknown stay, with a warning."""
+        await self._deps.store.read(require_confirmed_fleet)
+        try:
+            tags = await select_prunable(self._deps, select_superseded)
+        except UnknownImageUse as unknown:
+            return images_pb2.PruneFleetImagesResponse(warnings=[f"{unknown.message} {unknown.next_step}"])
         if request.references:
             tags = {name: images for name, images in tags.items() if name in request.references}
         freed_bytes = 0

@@ -505,8 +505,8 @@ class DeleteFleetImageRequest(_message.Message):
     platform: _builtins.str
     """The platform whose image to delete, such as `linux/arm64`. If empty, the images of all platforms are deleted."""
     force: _builtins.bool
-    """Whether to delete the image even if a workload may use it. For a fleet admin, this also deletes the builds that
-    clusters need to add nodes or to roll back.
+    """Whether to also delete the builds that clusters need to add nodes or to roll back. For a tenant's member: whether
+    to delete an image that a workload uses.
     """
     def __init__(
         self,
@@ -531,21 +531,27 @@ class DeleteFleetImageResponse(_message.Message):
 
     FREED_BYTES_FIELD_NUMBER: _builtins.int
     KEPT_BUILDS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     freed_bytes: _builtins.int
     """The disk space that was freed, in bytes."""
     @_builtins.property
     def kept_builds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The build tags of the image that were kept, because clusters need them."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For a fleet admin: the workloads that use the image, and the clusters that were not searched."""
+
     def __init__(
         self,
         *,
         freed_bytes: _builtins.int = ...,
         kept_builds: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["freed_bytes", b"freed_bytes", "kept_builds", b"kept_builds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["freed_bytes", b"freed_bytes", "kept_builds", b"kept_builds", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -587,21 +593,27 @@ class PruneFleetImagesResponse(_message.Message):
 
     IMAGES_FIELD_NUMBER: _builtins.int
     FREED_BYTES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     freed_bytes: _builtins.int
     """The disk space that was freed, in bytes. 0 for a dry run."""
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
         """The deleted images, sorted by reference and platform."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The reason that all images were kept, if their use is unknown."""
+
     def __init__(
         self,
         *,
         images: _abc.Iterable[Global___FleetImage] | None = ...,
         freed_bytes: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["freed_bytes", b"freed_bytes", "images", b"images"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["freed_bytes", b"freed_bytes", "images", b"images", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
