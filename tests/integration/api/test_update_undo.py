@@ -27,6 +27,7 @@ from fairlead_testing.controller.restorable_fleet import RestorableFleet
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.images.versions import format_image, get_pinned_versions, get_series
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
 
 LAB = "clusters/lab"
@@ -95,7 +96,7 @@ async def lab(server, admin):
     async with AsyncExitStack() as stack:
         fleet = Lab(server, admin, stack)
         fleet.report = fleet.report_components
-        await fleet.join("lab-1")
+        await fleet.join("lab-1", capabilities=(Capability.WORKLOAD_IMAGES,))
         await fleet.apply("")
         yield fleet
         await fleet.stop()
@@ -155,6 +156,16 @@ async def test_disk_error_in_the_registry_does_not_block_the_undo(lab, monkeypat
     assert (undo.state, TAG in lab.server.fake_images.all()) == (SUCCEEDED, True)
     [event] = lab.server.events("image-not-removed")
     assert TAG in event.message
+
+
+async def test_tag_that_a_workload_uses_is_kept(lab):
+    pod = {"metadata": {"namespace": "shop", "name": "dns"}, "spec": {"containers": [{"image": TAG}]}}
+    lab.agents["lab-1"].objects["pods"] = [pod]
+
+    _, undo = await lab.wait_for_undo(await lab.update())
+
+    assert (undo.state, TAG in lab.server.fake_images.all()) == (SUCCEEDED, True)
+    assert len(lab.server.events("image-not-removed")) == 1
 
 
 async def test_apply_during_the_planning_of_the_undo_is_not_reverted(lab, monkeypatch):

@@ -15,7 +15,7 @@ previous builds in the fleet's registry, which may be refilling after a takeover
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -27,6 +27,7 @@ from fairlead_controller.api.actions.accept_changes import AcceptedChange, Chang
 from fairlead_controller.api.actions.helm_review import review_helm_releases
 from fairlead_controller.api.actions.planning import Plan, compute_plan
 from fairlead_controller.api.actions.rollback.targets import RollbackTarget, read_target
+from fairlead_controller.api.actions.used_images import UnknownImageUse, search_images
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.concurrency.offload import run_planner
@@ -44,6 +45,7 @@ from fairlead_wire.security.identity import Principal, Role
 CALL_TIMEOUT_SECONDS = 600.0
 PRINCIPAL = Principal("system:update-undo", Role.ADMIN)
 """The caller in events, operations and the audit log. No user can have this name."""
+_SEARCH_SECONDS = 5.0
 _METHOD = "/fairlead.api.v1.RollbackService/UndoRollout"
 
 
@@ -82,8 +84,13 @@ class _UpdateUndo:
         plan = await compute_plan(deps, replace(target.source, revision=self._update.revision), target.cluster)
         await run_planner(plan.state, update_undo.check_needs_no_consent, plan.state)
         await review_helm_releases(deps, plan, is_accepting=True)
+        users = await self._find_users(tags)
         for tag in tags:
-            await self._delete_tag(tag)
+            if tag in users:
+                message = f"Kept image {tag} of a failed update, because it is used by {users[tag]}."
+                await self._record_tag_event("image-not-removed", message)
+            else:
+                await self._delete_tag(tag)
         await mutations.commit_change(deps, partial(self._store_undo, plan), partial(notify_accepted, deps))
 
     def _read_target_and_tags(self, repositories: Repositories) -> tuple[RollbackTarget, list[str]]:
@@ -99,6 +106,13 @@ class _UpdateUndo:
             self._undo, target.cluster, updated, self._steps, others.values()
         )
 
+    async def _find_users(self, tags: Sequence[str]) -> Mapping[str, str]:
+        """Return a workload that names each tag, as far as the clusters respond. The update may have broken one."""
+        try:
+            return (await search_images(self._deps, set(tags), _SEARCH_SECONDS)).users
+        except UnknownImageUse:
+            return {}
+
     async def _delete_tag(self, tag: str) -> None:
         """Delete a tag, and record the outcome. An error of the registry must not keep the failed update running."""
         try:
@@ -111,6 +125,9 @@ class _UpdateUndo:
         else:
             kind = "image-removed"
             message = f"Removed image {tag} of a failed update from the fleet's registry."
+        await self._record_tag_event(kind, message)
+
+    async def _record_tag_event(self, kind: str, message: str) -> None:
         record = partial(mutations.record_event, at=self._deps.clock.now(), kind=kind, message=message)
         with suppress(Refused):  # A database that is full for a moment is not a reason to refuse the undo.
             await mutations.commit_change(self._deps, record)
