@@ -39,6 +39,7 @@ TIMEOUT_SECONDS = 8
 OBSERVATION_SECONDS = 100
 """Longer than kubeadm needs to notice the loss of the controller manager's leader."""
 HTTP_PORT, PLAIN_PORT, NODE_PORT = 80, 81, 30080
+_FAILOVER_FLAGS = ("dialtimeout", "web.http.middlewares", "providersthrottleduration")
 Kubectl = Callable[[str], object]
 Apply = Callable[[Sequence[dict]], object]
 
@@ -91,7 +92,7 @@ def _compare_power_losses(fairlead: PowerLoss, kubeadm: PowerLoss) -> Iterator[M
         return ", ".join(f"{name} {count}" for name, count in zip(names, counts, strict=True))
 
     def describe_baseline(seconds: float) -> str:
-        has_ended = seconds < OBSERVATION_SECONDS - TIMEOUT_SECONDS
+        has_ended = seconds < OBSERVATION_SECONDS - 1
         return f"kubeadm {format_value(seconds)} s" if has_ended else f"kubeadm over {OBSERVATION_SECONDS} s"
 
     for title, budget, groups in (("all requests", 0, everyone), ("requests to the other servers", 0.5, survivors)):
@@ -163,11 +164,12 @@ def _measure_kubeadm() -> PowerLoss:
 
 
 def _copy_failover_settings() -> tuple[list[str], dict]:
-    """Return the flags and the dynamic configuration of Fairlead's dial timeout and retry middleware."""
+    """Return the flags and the dynamic configuration with which Fairlead's Traefik avoids a failed pod."""
     command = traefik_config.build_command(build_cluster(addons={"ingress": {"hostPorts": True}}))
-    timeout, retry = (flag for flag in reversed(command) if "dialtimeout" in flag or "web.http.middlewares" in flag)
+    flags = [flag for flag in command if any(name in flag for name in _FAILOVER_FLAGS)]
+    assert len(flags) == len(_FAILOVER_FLAGS), flags
     middleware = traefik_config.build_dynamic_config(Ingress())[0]["http"]["middlewares"]["retry"]
-    return [timeout, retry, "--providers.file.directory=/config"], {"http": {"middlewares": {"retry": middleware}}}
+    return [*flags, "--providers.file.directory=/config"], {"http": {"middlewares": {"retry": middleware}}}
 
 
 def _build_traefik(name: str, port: int, flags: Sequence[str], config: dict) -> list[dict]:
@@ -248,7 +250,7 @@ def _cut_power_under_load(ports: Sequence[int], idle_mebibytes: float) -> PowerL
         return [request for request in requests if request.error or request.started >= failed_at]
 
     def time_errors(requests: Sequence[Request]) -> float:
-        return max(_list_failures(requests)).started - failed_at
+        return max((request.started for request in _list_failures(requests)), default=failed_at) - failed_at
 
     later = {port: list_later(requests) for port, requests in sites.items()}
     return PowerLoss(later, time_errors(service), time_errors(single), idle_mebibytes)
