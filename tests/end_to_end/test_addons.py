@@ -30,6 +30,7 @@ from fairlead_testing.lab.workloads import (
 from .conftest import INSTALLED_LAB
 
 ADDONS = ("localStorage", "metricsServer", "networkPolicies", "ingress")
+HEALTHY_ADDONS = dict.fromkeys((*ADDONS, "acme"), "healthy")
 CONTROLLER_DATABASE = "/var/lib/fairlead-controller/fairlead.db"
 SSH_PORT = 22
 FIRST, SECOND, THIRD = INSTALLED_LAB.nodes
@@ -50,12 +51,12 @@ def me(admin):
 
 
 def wait_until_healthy(installed):
-    eventually(lambda: installed.get_addon_states() == dict.fromkeys(ADDONS, "healthy"), "all add-ons are healthy")
+    eventually(lambda: installed.get_addon_states() == HEALTHY_ADDONS, "all add-ons are healthy")
     installed.wait_until_ready()
 
 
 def test_kubectl_top_shows_all_nodes_and_pods(installed, me):
-    assert installed.get_addon_states() == dict.fromkeys(ADDONS, "healthy")
+    assert installed.get_addon_states() == HEALTHY_ADDONS
     eventually(lambda: len(re.findall(r"-\d +\d+m", me.try_run("top", "nodes").output)) == 3, "all nodes have metrics")
     eventually(
         lambda: re.search(r"metrics-server\S+ +\d+m +\d+Mi", me.try_run("top", "pods", "-A").output),

@@ -89,10 +89,14 @@ def create_unpatched_builder(directory: Path) -> ImageBuilder:
     recipes = ImageBuilder(copy_checkout(directory)).recipes
     pulled = (recipe for recipe in recipes.recipes.values() if recipe.upstream)
     modules = {binary.module for recipe in pulled for binary in recipe.binaries}
-    for name in modules | {download.module for download in recipes.downloads}:
+    modules |= {download.module for download in recipes.downloads}
+    for name in modules:
         path = recipes.get_module_dir(name) / "module.toml"
         path.write_text(_SUBSTITUTION.sub("", path.read_text(encoding="utf-8")), encoding="utf-8")
-    return ImageBuilder(directory, source="source")
+    builder = ImageBuilder(directory, source="source")
+    for name in modules:
+        assert not any(trimmed.substitutions for trimmed in builder.recipes.modules[name].trimmed.values()), name
+    return builder
 
 
 def _publish_builds(upstream: UpstreamServer, builder: ImageBuilder) -> dict[str, str]:

@@ -14,7 +14,7 @@ from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
 from fairlead_cli.shipped_files import ROOT
 from fairlead_testing.images.upstream_release import serve_release
-from fairlead_testing.images.upstream_server import forward_into
+from fairlead_testing.images.upstream_server import PullLimits, forward_into
 from fairlead_testing.lab.imperfect_networks import STAND_IN_HOST, drop_ipv6
 from fairlead_testing.lab.installed_cluster import InstalledCluster
 from fairlead_testing.lab.systemd_servers import run_on_server
@@ -27,6 +27,8 @@ PROVIDER_CIDR = "10.106.0.0/20"
 SITE = "www.site.test"
 """The hostname that points to the servers of `install_as_in_readme`."""
 _EMAIL = "ops@fairlead.dev"
+_ANONYMOUS_PULLS = 100
+"""The pull limit of Docker Hub for a server without a login."""
 _CERTIFICATE_SECONDS = 90 * 86_400
 
 
@@ -60,7 +62,8 @@ def install_as_in_readme(lab, directory):
     FAIRLEAD_KEEP_LABS keeps the cluster, and reuses a complete one.
     """
     [options] = re.findall(r"^\./install\.sh (?:admin@\S+ )+([^#\n]+)", (ROOT / "README.md").read_text(), re.MULTILINE)
-    with open_fresh_clone(lab, directory) as (cluster, program, _):
+    with open_fresh_clone(lab, directory) as (cluster, program, upstream):
+        upstream.intercept = PullLimits({"": _ANONYMOUS_PULLS})
         marker = cluster.directory / "installed"
         if not marker.exists():
             cluster.install(f"{program} {options.replace('YOUR_EMAIL', _EMAIL)}")
