@@ -168,7 +168,8 @@ async def _find_workload_images(apiserver: HttpClient, command: ControllerComman
     """Return those of the requested images that the cluster can start."""
     request = command.instruction.find_workload_images
     names = set(request.names)
-    found = await find_workload_images(KubernetesApi(apiserver), names.__contains__, dict(request.tenant_prefixes))
+    prefixes = {namespace.name: namespace.image_prefix for namespace in request.tenant_namespaces}
+    found = await find_workload_images(KubernetesApi(apiserver), names.__contains__, prefixes)
     if not found.is_complete:  # The controller then tries another node.
         raise HostFailure(found.failure)
     return Result(workload_images=to_message(found, listing_pb2.WorkloadImages))

@@ -170,7 +170,7 @@ def _read_clusters_and_revisions(repositories: Repositories) -> tuple[list[Clust
 
 async def _search_cluster(deps: ApiDependencies, cluster: Cluster, names: Set[str]) -> dict[str, str]:
     """Return the names that a cluster's objects use, each with one object. Raises `UnknownImageUse`."""
-    request = listing_pb2.FindWorkloadImages(names=sorted(names), tenant_prefixes=_list_tenant_prefixes(cluster))
+    request = listing_pb2.FindWorkloadImages(names=sorted(names), tenant_namespaces=_list_tenant_namespaces(cluster))
     instruction = session_pb2.Instruction(find_workload_images=request)
     try:
         if await _has_no_objects(deps, cluster):
@@ -194,10 +194,13 @@ async def _search_cluster(deps: ApiDependencies, cluster: Cluster, names: Set[st
     return {image.name: f"{image.user} in cluster {cluster.name}" for image in found.images}
 
 
-def _list_tenant_prefixes(cluster: Cluster) -> dict[str, str]:
-    """Return the image prefix of each namespace in which the admission policy refuses other tenants' images."""
+def _list_tenant_namespaces(cluster: Cluster) -> list[listing_pb2.TenantNamespace]:
+    """Return the namespaces in which the admission policy refuses other tenants' images."""
     owners = cluster.spec.spec.tenant_namespaces if cluster.edition >= Edition.TENANT_MEMBERS else {}
-    return {namespace: format_tenant_prefix(cluster.name, tenant) for namespace, tenant in owners.items()}
+    return [
+        listing_pb2.TenantNamespace(name=namespace, image_prefix=format_tenant_prefix(cluster.name, tenant))
+        for namespace, tenant in owners.items()
+    ]
 
 
 async def _has_no_objects(deps: ApiDependencies, cluster: Cluster) -> bool:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/listing.proto\x12\x11\x66\x61irlead.agent.v1\"^\n\x0bListObjects\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x16\n\x0e\x66ield_selector\x18\x03 \x01(\t\x12\x12\n\npage_token\x18\x04 \x01(\t\"4\n\nObjectPage\x12\r\n\x05items\x18\x01 \x01(\t\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xae\x01\n\x12\x46indWorkloadImages\x12\r\n\x05names\x18\x01 \x03(\t\x12R\n\x0ftenant_prefixes\x18\x02 \x03(\x0b\x32\x39.fairlead.agent.v1.FindWorkloadImages.TenantPrefixesEntry\x1a\x35\n\x13TenantPrefixesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"+\n\rWorkloadImage\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\"h\n\x0eWorkloadImages\x12\x30\n\x06images\x18\x01 \x03(\x0b\x32 .fairlead.agent.v1.WorkloadImage\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12\x0f\n\x07\x66\x61ilure\x18\x03 \x01(\t\"\x14\n\x12ListDeprecatedApis\"O\n\rDeprecatedApi\x12\x13\n\x0b\x61pi_version\x18\x01 \x01(\t\x12\x10\n\x08resource\x18\x02 \x01(\t\x12\x17\n\x0fremoved_release\x18\x03 \x01(\t\"@\n\x0e\x44\x65precatedApis\x12.\n\x04\x61pis\x18\x01 \x03(\x0b\x32 .fairlead.agent.v1.DeprecatedApiB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x66\x61irlead/agent/v1/listing.proto\x12\x11\x66\x61irlead.agent.v1\"^\n\x0bListObjects\x12\x10\n\x08resource\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x16\n\x0e\x66ield_selector\x18\x03 \x01(\t\x12\x12\n\npage_token\x18\x04 \x01(\t\"4\n\nObjectPage\x12\r\n\x05items\x18\x01 \x01(\t\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"b\n\x12\x46indWorkloadImages\x12\r\n\x05names\x18\x01 \x03(\t\x12=\n\x11tenant_namespaces\x18\x02 \x03(\x0b\x32\".fairlead.agent.v1.TenantNamespace\"5\n\x0fTenantNamespace\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0cimage_prefix\x18\x02 \x01(\t\"+\n\rWorkloadImage\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\"h\n\x0eWorkloadImages\x12\x30\n\x06images\x18\x01 \x03(\x0b\x32 .fairlead.agent.v1.WorkloadImage\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12\x0f\n\x07\x66\x61ilure\x18\x03 \x01(\t\"\x14\n\x12ListDeprecatedApis\"O\n\rDeprecatedApi\x12\x13\n\x0b\x61pi_version\x18\x01 \x01(\t\x12\x10\n\x08resource\x18\x02 \x01(\t\x12\x17\n\x0fremoved_release\x18\x03 \x01(\t\"@\n\x0e\x44\x65precatedApis\x12.\n\x04\x61pis\x18\x01 \x03(\x0b\x32 .fairlead.agent.v1.DeprecatedApiB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,24 +32,22 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.listing_p
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
-  _globals['_FINDWORKLOADIMAGES_TENANTPREFIXESENTRY']._loaded_options = None
-  _globals['_FINDWORKLOADIMAGES_TENANTPREFIXESENTRY']._serialized_options = b'8\001'
   _globals['_LISTOBJECTS']._serialized_start=54
   _globals['_LISTOBJECTS']._serialized_end=148
   _globals['_OBJECTPAGE']._serialized_start=150
   _globals['_OBJECTPAGE']._serialized_end=202
-  _globals['_FINDWORKLOADIMAGES']._serialized_start=205
-  _globals['_FINDWORKLOADIMAGES']._serialized_end=379
-  _globals['_FINDWORKLOADIMAGES_TENANTPREFIXESENTRY']._serialized_start=326
-  _globals['_FINDWORKLOADIMAGES_TENANTPREFIXESENTRY']._serialized_end=379
-  _globals['_WORKLOADIMAGE']._serialized_start=381
-  _globals['_WORKLOADIMAGE']._serialized_end=424
-  _globals['_WORKLOADIMAGES']._serialized_start=426
-  _globals['_WORKLOADIMAGES']._serialized_end=530
-  _globals['_LISTDEPRECATEDAPIS']._serialized_start=532
-  _globals['_LISTDEPRECATEDAPIS']._serialized_end=552
-  _globals['_DEPRECATEDAPI']._serialized_start=554
-  _globals['_DEPRECATEDAPI']._serialized_end=633
-  _globals['_DEPRECATEDAPIS']._serialized_start=635
-  _globals['_DEPRECATEDAPIS']._serialized_end=699
+  _globals['_FINDWORKLOADIMAGES']._serialized_start=204
+  _globals['_FINDWORKLOADIMAGES']._serialized_end=302
+  _globals['_TENANTNAMESPACE']._serialized_start=304
+  _globals['_TENANTNAMESPACE']._serialized_end=357
+  _globals['_WORKLOADIMAGE']._serialized_start=359
+  _globals['_WORKLOADIMAGE']._serialized_end=402
+  _globals['_WORKLOADIMAGES']._serialized_start=404
+  _globals['_WORKLOADIMAGES']._serialized_end=508
+  _globals['_LISTDEPRECATEDAPIS']._serialized_start=510
+  _globals['_LISTDEPRECATEDAPIS']._serialized_end=530
+  _globals['_DEPRECATEDAPI']._serialized_start=532
+  _globals['_DEPRECATEDAPI']._serialized_end=611
+  _globals['_DEPRECATEDAPIS']._serialized_start=613
+  _globals['_DEPRECATEDAPIS']._serialized_end=677
 # @@protoc_insertion_point(module_scope)

@@ -89,49 +89,55 @@ class FindWorkloadImages(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    @_typing.final
-    class TenantPrefixesEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.str
-        value: _builtins.str
-        def __init__(
-            self,
-            *,
-            key: _builtins.str = ...,
-            value: _builtins.str = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
     NAMES_FIELD_NUMBER: _builtins.int
-    TENANT_PREFIXES_FIELD_NUMBER: _builtins.int
+    TENANT_NAMESPACES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The images, as `REPOSITORY:TAG` or `REPOSITORY@DIGEST` with the full name of the repository."""
 
     @_builtins.property
-    def tenant_prefixes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The tenant's image prefix, by namespace. There, another tenant's image counts only if a pod already has it."""
+    def tenant_namespaces(self) -> _containers.RepeatedCompositeFieldContainer[Global___TenantNamespace]:
+        """The namespaces of tenants. There, another tenant's image counts only if a pod already has it."""
 
     def __init__(
         self,
         *,
         names: _abc.Iterable[_builtins.str] | None = ...,
-        tenant_prefixes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        tenant_namespaces: _abc.Iterable[Global___TenantNamespace] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "tenant_prefixes", b"tenant_prefixes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "tenant_namespaces", b"tenant_namespaces"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FindWorkloadImages: _TypeAlias = FindWorkloadImages  # noqa: Y015
+
+@_typing.final
+class TenantNamespace(_message.Message):
+    """A namespace in which the admission policy refuses the images of other tenants."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    IMAGE_PREFIX_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name of the namespace."""
+    image_prefix: _builtins.str
+    """The prefix of its tenant's images."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        image_prefix: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image_prefix", b"image_prefix", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TenantNamespace: _TypeAlias = TenantNamespace  # noqa: Y015
 
 @_typing.final
 class WorkloadImage(_message.Message):
