@@ -170,8 +170,10 @@ def test_broken_traefik_is_undone_after_the_cli_is_killed(soak, patches):
         command = patches.format_update(f"--only traefik --from upstream {OPTIONS} -o json", is_build=True)
         with expect_only_containerd_replaced(soak, "fairlead-ingress"):
             with forward_into(patches.server, soak.model.controller):
-                # The first lines of the rollout's progress include each node's step `pods`.
-                assert soak.user.interrupt(command, f"  {soak.model.controller}  pods  ") == -signal.SIGKILL
+                code = soak.user.interrupt(
+                    command, broken, when=lambda: show_cluster()["revision"] > before["revision"]
+                )
+            assert code == -signal.SIGKILL
             assert show_cluster()["revision"] == before["revision"] + 1
             soak.wait_for("the undo has started", lambda: show_cluster()["revision"] > before["revision"] + 1)
             soak.user.run(f"fairlead rollout status {CLUSTER} --wait")
