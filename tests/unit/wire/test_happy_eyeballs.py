@@ -1,6 +1,7 @@
 """Connections to hosts with IPv6 and IPv4 addresses, of which some drop or refuse the attempt."""
 
 import socket
+import threading
 from contextlib import ExitStack
 
 import pytest
@@ -12,11 +13,17 @@ from fairlead_wire.util.happy_eyeballs import create_connection
 
 @pytest.fixture(autouse=True)
 def attempts(monkeypatch):
-    """Return the family of each attempt, in a process that has no preference yet."""
+    """Return the family of each attempt of the test, in a process that has no preference yet."""
     families = []
     start = happy_eyeballs._start
+
+    def record_attempt(target, *options):
+        if threading.current_thread() is threading.main_thread():  # Clients of earlier tests may still be retrying.
+            families.append(target.family)
+        return start(target, *options)
+
     monkeypatch.setattr(happy_eyeballs, "_preferred_family", None)
-    monkeypatch.setattr(happy_eyeballs, "_start", lambda *call: families.append(call[0].family) or start(*call))
+    monkeypatch.setattr(happy_eyeballs, "_start", record_attempt)
     return families
 
 
