@@ -348,13 +348,13 @@ def test_member_deletes_an_image_while_another_cluster_is_down(
 
 
 @pytest.mark.usefixtures("no_minimum_age")
-def test_push_makes_room_while_another_cluster_is_being_created(
+def test_push_deletes_nothing_while_an_unfinished_cluster_cannot_be_searched(
     beside: ThreadedServer, shop: Member, fairlead: Run, spec: Path
 ) -> None:
     fill_quota(shop)
     other = add_other_cluster(beside, fairlead, spec, "--no-wait", report=lambda assignment: [])
-    other.listing_error = "connection refused"
-    assert shop.push(f"{SHOP}web:4", build_version(4)) == [WEB_1]
+    other.listing_error = "connection refused"  # A cluster can run workloads before its first operation ends.
+    assert refuse(shop.push, f"{SHOP}web:4", build_version(4)) == UNKNOWN
 
 
 @pytest.mark.usefixtures("no_minimum_age")

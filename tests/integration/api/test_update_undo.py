@@ -14,6 +14,7 @@ from fairlead.api.v1 import clusters_pb2, fleet_pb2, operations_pb2, rollbacks_p
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.api.actions.rollback import failed_update
+from fairlead_controller.api.actions.used_images import ImageSearch, UnknownImageUse
 from fairlead_controller.images.durable_files import translate_disk_errors
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.impact.data_loss import DataDeletion
@@ -166,6 +167,29 @@ async def test_tag_that_a_workload_uses_is_kept(lab):
 
     assert (undo.state, TAG in lab.server.fake_images.all()) == (SUCCEEDED, True)
     assert len(lab.server.events("image-not-removed")) == 1
+
+
+async def test_tag_is_kept_if_a_workload_uses_an_earlier_build(lab):
+    earlier = build_fleet_image(TAG, build="earlier")
+    lab.server.fake_images.add_images(earlier)
+    container = {"image": f"{TAG.rpartition(':')[0]}@{earlier.digest}"}
+    lab.agents["lab-1"].objects["pods"] = [{"metadata": {"namespace": "shop"}, "spec": {"containers": [container]}}]
+
+    await lab.wait_for_undo(await lab.update())
+
+    assert TAG in lab.server.fake_images.all()
+
+
+@pytest.mark.parametrize(("cluster", "is_kept"), [("other", True), ("lab", False)])
+async def test_only_the_updated_cluster_may_fail_the_search_for_the_tag(lab, monkeypatch, cluster, is_kept):
+    async def search_images(*_):
+        return ImageSearch(failures={cluster: UnknownImageUse("", "the search timed out", "")})
+
+    monkeypatch.setattr(failed_update, "search_images", search_images)
+
+    _, undo = await lab.wait_for_undo(await lab.update())
+
+    assert (undo.state, TAG in lab.server.fake_images.all()) == (SUCCEEDED, is_kept)
 
 
 async def test_apply_during_the_planning_of_the_undo_is_not_reverted(lab, monkeypatch):

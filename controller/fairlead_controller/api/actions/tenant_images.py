@@ -18,6 +18,7 @@ import structlog
 
 from fairlead_controller.api.actions.cluster_lookup import read_cluster
 from fairlead_controller.api.actions.used_images import (
+    SEARCH_TIMEOUT_SECONDS,
     UnknownImageUse,
     find_used_images,
     list_deleted_names,
@@ -223,7 +224,8 @@ class TenantImages:
         A member cannot see or fix other clusters, so only the tenant's own cluster must be reachable.
         """
         try:
-            search = await search_images(self._deps, list_deleted_names(self._deps, deletion))
+            names = list_deleted_names(self._deps, deletion)
+            search = await search_images(self._deps, names, 2 * SEARCH_TIMEOUT_SECONDS)  # allows for one hung node
             if scope.cluster in search.failures:
                 raise search.failures[scope.cluster]
         except UnknownImageUse as unknown:

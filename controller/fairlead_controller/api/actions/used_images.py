@@ -10,12 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
-from functools import partial
 
 import structlog
 
 from fairlead.agent.v1 import listing_pb2, session_pb2
-from fairlead_controller.api.actions.control_planes import is_healthy, list_control_plane_nodes, run_on_control_plane
+from fairlead_controller.api.actions.control_planes import list_control_plane_nodes, run_on_control_plane
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.images.image_names import list_all_names, list_names
 from fairlead_controller.images.tag_changes import apply_changes, plan_deletion
@@ -173,7 +172,8 @@ async def _search_cluster(deps: ApiDependencies, cluster: Cluster, names: Set[st
     request = listing_pb2.FindWorkloadImages(names=sorted(names), tenant_namespaces=_list_tenant_namespaces(cluster))
     instruction = session_pb2.Instruction(find_workload_images=request)
     try:
-        if await _has_no_objects(deps, cluster):
+        state = await deps.reconciler.read_state(cluster)
+        if not state.fleet.list_claims(cluster.name):  # A cluster without nodes has no objects.
             return {}
         nodes = await list_control_plane_nodes(deps, cluster.name, APISERVER)
         is_outdated = bool(nodes) and all(Capability.WORKLOAD_IMAGES not in node.facts.capabilities for node in nodes)
@@ -201,24 +201,6 @@ def _list_tenant_namespaces(cluster: Cluster) -> list[listing_pb2.TenantNamespac
         listing_pb2.TenantNamespace(name=namespace, image_prefix=format_tenant_prefix(cluster.name, tenant))
         for namespace, tenant in owners.items()
     ]
-
-
-async def _has_no_objects(deps: ApiDependencies, cluster: Cluster) -> bool:
-    """Return whether a cluster has no nodes, or is being created and has no healthy API server yet."""
-    state = await deps.reconciler.read_state(cluster)
-    claims = state.fleet.list_claims(cluster.name)
-    if any(is_healthy(state, claim.node_id, APISERVER) for claim in claims):
-        return False
-    return not claims or await deps.store.read(partial(_is_being_created, cluster.name))
-
-
-def _is_being_created(cluster: str, repositories: Repositories) -> bool:
-    """Return whether the cluster's first operation is running. A repeated apply starts another with revision 1."""
-    revision = repositories.clusters.get_revision(cluster, 1)
-    running = repositories.operations.list_running(cluster)
-    return revision is not None and any(
-        item.revision == 1 and item.created_at == revision.first_accepted_at for item in running
-    )
 
 
 def _build_unreadable_error(cluster: str, failure: str) -> UnknownImageUse:

@@ -15,7 +15,7 @@ previous builds in the fleet's registry, which may be refilling after a takeover
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -31,11 +31,13 @@ from fairlead_controller.api.actions.used_images import UnknownImageUse, search_
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
 from fairlead_controller.concurrency.offload import run_planner
+from fairlead_controller.images.image_names import list_names, list_names_by_tag
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.model.operation import AutomaticUndo, Operation, OperationState, Step
 from fairlead_controller.plan.operations import update_undo
 from fairlead_controller.reconcile.operations import make_operation_end_event
+from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.display.log_excerpts import shorten_excerpt
 from fairlead_wire.errors import FairleadError, Invalid, Missing, Refused
@@ -84,10 +86,13 @@ class _UpdateUndo:
         plan = await compute_plan(deps, replace(target.source, revision=self._update.revision), target.cluster)
         await run_planner(plan.state, update_undo.check_needs_no_consent, plan.state)
         await review_helm_releases(deps, plan, is_accepting=True)
-        users = await self._find_users(tags)
+        reasons = await self._find_reasons_to_keep(tags)
         for tag in tags:
-            if tag in users:
-                message = f"Kept image {tag} of a failed update, because it is used by {users[tag]}."
+            if tag in reasons:
+                message = (
+                    f"Kept image {tag} of a failed update, because {reasons[tag]}. New clusters and changes to other "
+                    f"clusters can select the failed build until you run `fairlead images rm {tag}`."
+                )
                 await self._record_tag_event("image-not-removed", message)
             else:
                 await self._delete_tag(tag)
@@ -106,12 +111,24 @@ class _UpdateUndo:
             self._undo, target.cluster, updated, self._steps, others.values()
         )
 
-    async def _find_users(self, tags: Sequence[str]) -> Mapping[str, str]:
-        """Return a workload that names each tag, as far as the clusters respond. The update may have broken one."""
+    async def _find_reasons_to_keep(self, tags: Sequence[str]) -> dict[str, str]:
+        """Return the tags whose deletion may break a workload, each with the reason.
+
+        The update may have broken its own cluster's API servers, so only the other clusters must respond.
+        """
+        pinned = await self._deps.store.read(list_pinned_images)
+        inventory = self._deps.images.expected
+        kept_names = list_names({name: images for name, images in inventory.builds.items() if name in pinned})
+        names = list_names_by_tag(inventory, inventory.tags.keys() & tags)
         try:
-            return (await search_images(self._deps, set(tags), _SEARCH_SECONDS)).users
-        except UnknownImageUse:
-            return {}
+            search = await search_images(self._deps, set().union(*names.values()) - kept_names, _SEARCH_SECONDS)
+        except UnknownImageUse as unknown:
+            return dict.fromkeys(names, unknown.details)
+        if failed := search.failures.keys() - {self._update.cluster}:
+            return dict.fromkeys(names, search.failures[min(failed)].details)
+        return {
+            tag: f"it is used by {user}" for tag in names for name, user in search.users.items() if name in names[tag]
+        }
 
     async def _delete_tag(self, tag: str) -> None:
         """Delete a tag, and record the outcome. An error of the registry must not keep the failed update running."""
