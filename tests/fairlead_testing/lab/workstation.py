@@ -91,7 +91,13 @@ class Workstation:
                 for progress in process.stderr:
                     print(progress, end="", flush=True)
                     if text in progress:
-                        wait_until(when, description=f"{text} has begun", timeout=300, advice=str)
+                        wait_until(
+                            lambda: process.poll() is not None or when(),
+                            description=f"{text} has begun",
+                            timeout=300,
+                            advice=str,
+                        )
+                        assert process.poll() is None, process.stderr.read()
                         os.killpg(process.pid, number)
                         return process.wait(60)
             finally:
