@@ -33,3 +33,6 @@ ADDON_IMAGES: Mapping[str, AddonImage] = {
 Except for a patch in versions.toml, a changed reference requires an edition, and the previous reference in
 `_IMAGES_BEFORE_EDITION` of the controller's catalog. Otherwise, a controller upgrade would replace running pods.
 """
+
+OWN_ADDONS = frozenset(name for name, image in ADDON_IMAGES.items() if image.project == "Fairlead")
+"""The images with Fairlead's own programs. They must accept the flags of older editions, which a restore can keep."""

@@ -22,6 +22,7 @@ from fairlead_controller.plan.desired.spec_images import list_revision_image_nam
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.pod_runtimes import RUNTIMES
 from fairlead_wire.errors import Refused
+from fairlead_wire.images.addon_images import OWN_ADDONS
 from fairlead_wire.images.versions import format_bundle_command
 from fairlead_wire.reasons import Reason
 
@@ -50,14 +51,15 @@ def replace_lost_builds(state: ClusterState, restored: Cluster, lookup: ImageLoo
 def _list_superseded_images(cluster: Cluster, platforms: set[str], lookup: ImageLookup) -> Iterator[tuple[str, str]]:
     """Yield each lost image that only an earlier Fairlead version builds, with its current tag.
 
-    An add-on's image is replaced only by another patch, because its objects depend on its minor version.
+    A third-party add-on is replaced only by another patch, because its objects depend on its minor version.
     All nodes use the same tag, so the fleet must have the current tag for the workers' `platforms`.
     """
     release = catalog.get_cluster_release(cluster)
     latest = catalog.get_patched_release(release.version, release.versions)  # never an older patch
     for name, reference in release.images.items():
         pinned = set(cluster.image_pins.get(reference, ()))
-        needs_edition = catalog.is_addon_image(name) and not catalog.is_patched_image(reference)
+        is_third_party_addon = catalog.is_addon_image(name) and name not in OWN_ADDONS
+        needs_edition = is_third_party_addon and not catalog.is_patched_image(reference)
         if needs_edition or not pinned or lookup(reference):
             continue
         available = set(lookup(latest.get_image(name)))
