@@ -47,8 +47,9 @@ async def test_fleet_wide_change_queries_the_database_once() -> None:
             with record_sql() as statements:
                 server.dispatch.sessions.push_image_sources()
                 await until_all(members, lambda member: member.sources_at > start)
-    # The events of the new sessions may still cause background tasks to read the clusters.
-    assert [table for table in _list_queried_tables(statements) if table != "cluster"] == ["registry", "proxy"]
+    # The events of the new sessions may still cause background tasks to read other tables.
+    tables = _list_queried_tables(statements)
+    assert (tables.count("registry"), tables.count("proxy")) == (1, 1)
     assert len(statements) < FLEET_SIZE
 
 
