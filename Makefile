@@ -62,7 +62,7 @@ coverage: $(VENV)/ready   ## Measure the coverage of the fast tests and write bu
 check: $(VENV)/ready      ## Check style, types, import layers, the wire format and generated files
 	ruff check --no-cache .
 	ruff format --check .
-	mypy proto/fairlead_wire proto/fairlead/client controller agent cli docs/examples
+	mypy proto/fairlead_wire proto/fairlead/client controller agent cli deploy/pin_tools docs/examples
 	lint-imports
 	buf lint proto
 	python deploy/check_wire.py
@@ -73,7 +73,7 @@ vulncheck: $(VENV)/ready  ## Check the Go programs in the images for known vulne
 	python deploy/check_vulnerabilities.py $(ARGS)
 
 update-pins: $(VENV)/ready ## Move the third-party programs to their newest patches (needs the internet)
-	python -m fairlead_cli.builder.update_pins $(ARGS)
+	PYTHONPATH=deploy python -m pin_tools.update_pins $(ARGS)
 
 bench: lab-engine        ## Run the benchmarks on a separate lab and update docs/reference/benchmarks.md
 	deploy/test-packages.sh

@@ -1,6 +1,6 @@
 """Hatch build hook that adds image recipes, lab files, systemd units and an example pod to the wheel.
 
-The files keep their repository paths below `fairlead_cli/shipped`, where `fairlead_cli/shipped_files.py` finds them.
+The files keep their repository paths below `fairlead_cli/shipped`, where `system/shipped_files.py` finds them.
 An editable installation reads them from the checkout.
 
 The release workflow sets FAIRLEAD_RELEASE_URL to the URL below which it publishes the output directory. The wheel then

@@ -49,7 +49,7 @@ jobs:
           version=${GITHUB_REF_NAME#v}
           kubernetes_versions=$(.venv/bin/python -c '
           from fairlead_cli.builder import recipe
-          from fairlead_cli.shipped_files import ROOT
+          from fairlead_cli.system.shipped_files import ROOT
           print(*recipe.load_recipes(ROOT).releases)')
           mkdir -p dist
           for kubernetes in $kubernetes_versions; do

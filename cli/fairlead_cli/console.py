@@ -10,7 +10,7 @@ from fairlead_wire.util.entry_point import run_program
 def run() -> int | None:
     """Import and run the CLI's main module, unless kubectl requests a credential that is cached."""
     if sys.argv[1:2] == ["credential"]:
-        from fairlead_cli.credential_cache import replay_entry
+        from fairlead_cli.kubeconfigs.credential_cache import replay_entry
 
         if (code := replay_entry(sys.argv[1:])) is not None:
             return code

@@ -13,7 +13,7 @@ from typing import Annotated, Any, NoReturn
 
 import typer
 
-from fairlead_cli import request_id
+from fairlead_cli.connection import request_id
 from fairlead_cli.framework.aliases import find_hint, normalize_arguments
 from fairlead_cli.framework.command_group import resolve_with_hint, rewrite_help_command
 from fairlead_cli.framework.lazy import COMPLETION_ENV, LazyCommand, collect_short_forms, create_lazy_group
@@ -284,7 +284,7 @@ def run() -> NoReturn:
 @escaping_output()
 def _run_completion() -> int:
     """Handle a shell completion request and return its exit code."""
-    from fairlead_cli.shell_completion import print_completions
+    from fairlead_cli.completion.shell import print_completions
 
     return print_completions(typer.main.get_command(app), COMPLETION_ENV)
 

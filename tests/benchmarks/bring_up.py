@@ -21,11 +21,11 @@ from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead_agent.components.http_pools import Endpoint, HttpPools, MissingFile
 from fairlead_agent.host.paths import HostPaths
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, run_with_client
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, run_with_client
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.lab import network, product_cli, settings
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import DUAL_STACK
-from fairlead_cli.lookup import get_cluster
 from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS
 
 REPEATS, POLL_INTERVAL_SECONDS, TIMEOUT_SECONDS = 7, 0.05, 300.0

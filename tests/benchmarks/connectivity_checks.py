@@ -24,7 +24,7 @@ from fairlead.api.v1 import clusters_pb2
 from fairlead_agent.journal import Journal
 from fairlead_agent.machine.connectivity import CHECK_INTERVAL_SECONDS
 from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.client import run_with_client
+from fairlead_cli.connection.client import run_with_client
 from fairlead_cli.lab.names import Lab
 from fairlead_wire.protocol.assignment import Question
 

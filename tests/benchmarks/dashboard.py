@@ -17,7 +17,7 @@ from unittest.mock import patch
 
 from benchmarks.many_agents import prepare_fleet
 from benchmarks.support.measurement import Measurement
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.process.capacity import raise_process_limits
 from fairlead_testing.controller.agent_swarm import connect_swarm
 from fairlead_testing.controller.browser import measure_page_size, open_dashboard, run_web_command

@@ -10,7 +10,7 @@ from statistics import median
 
 from benchmarks import docker_logs, lab_servers
 from benchmarks.support.measurement import Measurement
-from fairlead_cli.client import Client, run_with_client
+from fairlead_cli.connection.client import Client, run_with_client
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.docker_cli.terminal import TerminalSession, run_in_terminal

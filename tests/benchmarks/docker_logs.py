@@ -13,11 +13,11 @@ from math import inf
 from benchmarks import idle_usage, lab_servers
 from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client, run_with_client
+from fairlead_cli.connection.client import Client, run_with_client
+from fairlead_cli.connection.node_selection import to_node_resource
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.controller import process as controller_process
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.node_selection import to_node_resource
 
 NAME, REPEATS, FOLLOWERS = "bench-writes", 3, 100
 TIMEOUT_SECONDS, POLL_INTERVAL_SECONDS, FOLLOW_SECONDS, ATTACH_TIMEOUT_SECONDS = 180, 0.05, 5.0, 30.0

@@ -11,7 +11,7 @@ from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.docker_archive import write_images
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.lab.workloads import LOW_EVICTION_THRESHOLDS
 from fairlead_testing.lab.workstation import Workstation, open_workstation, run_on_server
 

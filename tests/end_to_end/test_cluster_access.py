@@ -5,8 +5,8 @@ from __future__ import annotations
 import shutil
 import uuid
 
-from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import CommandResult
+from fairlead_cli.local_state import contexts
 from fairlead_testing.lab.installed_cluster import InstalledCluster
 from fairlead_testing.lab.kubectl import Kubectl
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.shipped_files import SPEC
+from fairlead_cli.system.shipped_files import SPEC
 from fairlead_testing.lab.cluster import NODE_COMPONENTS, LabCluster
 from fairlead_testing.lab.leftovers import find_leftovers
 from fairlead_testing.lab.workloads import eventually

@@ -18,7 +18,7 @@ from playwright.async_api import expect
 
 from fairlead_cli.lab import network
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.controller.browser import TIMEOUT_SECONDS, check_usable, open_dashboard, wait_until_live
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS, install_from_bundle
 from fairlead_testing.lab.workloads import eventually

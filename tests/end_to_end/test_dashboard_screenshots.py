@@ -12,8 +12,8 @@ from pathlib import Path
 
 from playwright.async_api import expect
 
-from fairlead_cli import contexts
-from fairlead_cli.client import connect
+from fairlead_cli.connection.client import connect
+from fairlead_cli.local_state import contexts
 from fairlead_cli.top.fleet import TopApp
 from fairlead_testing.controller.browser import open_dashboard, run_web_command, wait_until_live
 from fairlead_testing.controller.top_screen import wait_for_screen

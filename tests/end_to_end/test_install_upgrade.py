@@ -6,7 +6,7 @@ from importlib.metadata import version
 import pytest
 
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import UNITS
+from fairlead_cli.system.shipped_files import UNITS
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS, InstalledCluster
 from fairlead_testing.lab.released_lab import install_release
 from fairlead_testing.lab.systemd_servers import reboot, run_on_server

@@ -8,7 +8,7 @@ import pytest
 
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.kubectl import require_kubectl
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.lab.network_partition import isolate_nodes
 from fairlead_testing.lab.workloads import build_object, build_pod, eventually, fetch_page
 

@@ -11,7 +11,7 @@ from io import BytesIO
 from pathlib import Path
 
 from fairlead_agent.pod_network.dns import encode_query
-from fairlead_cli.shipped_files import SPEC
+from fairlead_cli.system.shipped_files import SPEC
 from fairlead_controller.plan.validation.zone_text import normalize_zone_text
 from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.planner.zones import INVALID_ZONES, MISLEADING_ZONES, VALID_ZONES

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli.shipped_files import SPEC
+from fairlead_cli.system.shipped_files import SPEC
 from fairlead_testing.doc_pages import ROOT, parse_tokens
 from fairlead_testing.lab.cluster import ContainerRun, LabCluster
 from fairlead_testing.lab.workloads import eventually

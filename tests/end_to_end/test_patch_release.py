@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 import pytest
+from pin_tools.option_schemas import generate_kubernetes_release_schemas
 
 from fairlead_cli.builder.builder import ImageBuilder
-from fairlead_cli.builder.option_schemas import generate_kubernetes_release_schemas
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_controller.plan import catalog

@@ -11,11 +11,11 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from fairlead_cli.kubeconfig_file import get_servers, read_kubeconfig
+from fairlead_cli.kubeconfigs.kubeconfig_file import get_servers, read_kubeconfig
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS, InstalledCluster
 from fairlead_testing.lab.lost_server import can_take_over, format_takeover
 from fairlead_testing.lab.systemd_servers import enable_ufw, get_server_address, run_on_server

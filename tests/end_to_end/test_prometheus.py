@@ -18,7 +18,7 @@ import yaml
 from pydantic.alias_generators import to_snake
 
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import MONITORING
+from fairlead_cli.system.shipped_files import MONITORING
 from fairlead_controller.model.pools import POOL_LABEL
 from fairlead_controller.plan import catalog, paths
 from fairlead_controller.plan.k8s_objects import build_role_and_binding, build_rule

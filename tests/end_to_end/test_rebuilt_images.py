@@ -14,7 +14,7 @@ import pytest
 
 from fairlead_cli.lab import product_cli
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import RECIPES, ROOT
+from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.lab.labs import UP_TIMEOUT_SECONDS, run_lab
 from fairlead_wire.images.build_tags import has_build_tag

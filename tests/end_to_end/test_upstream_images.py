@@ -9,7 +9,7 @@ import pytest
 
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images.compiled_programs import list_compiled_lab_programs
 from fairlead_testing.images.upstream_release import serve_release
 from fairlead_testing.lab.labs import run_lab

@@ -8,8 +8,9 @@ import pytest
 
 from fairlead_controller.api.views import fleet_status
 from fairlead_controller.model.notifications import Destination, NotificationSettings, NotificationState
+from fairlead_controller.notifications import notifier
 from fairlead_controller.plan.status.facts import FleetFacts
-from fairlead_controller.process.notifications import notifier
+from fairlead_controller.process.features import build_notifier
 from fairlead_testing.simulation import tables
 from fairlead_testing.simulation.controller import SimulatedController
 from fairlead_testing.simulation.failed_update import FailedUpdateScenario
@@ -48,7 +49,7 @@ def sent(monkeypatch) -> list[Delivery]:
 
     async def start_with_notifier(controller, subsystems):
         await start_serving(controller, subsystems)
-        await notifier.Notifier(subsystems.deps, uses_holders=False).run()
+        await build_notifier(subsystems.deps, uses_holders=False).run()
 
     monkeypatch.setattr(tables, "EmptyNotifications", lambda: repository)
     monkeypatch.setattr(fleet_status, "load_fleet_facts", AsyncMock(return_value=FleetFacts(now=0.0)))

@@ -4,7 +4,8 @@ import asyncio
 import json
 from dataclasses import asdict
 
-from fairlead_controller.process.notifications import notifier
+from fairlead_controller.notifications import notifier
+from fairlead_controller.process.features import build_notifier
 from fairlead_testing.released import each_release_with, select_recorded
 from fairlead_testing.simulation.released_fleet import AFTER_RECORDING_SECONDS, ReleasedAgent, run_upgraded_controller
 from fairlead_testing.virtual_time import run_virtual
@@ -37,7 +38,7 @@ def test_open_incident_is_sent_only_where_it_is_missing_and_is_then_resolved(rel
 
     async def main():
         async with run_upgraded_controller(release.open_store(), AFTER_RECORDING_SECONDS) as controller:
-            worker = notifier.Notifier(controller.subsystems.deps, uses_holders=False)
+            worker = build_notifier(controller.subsystems.deps, uses_holders=False)
             agents = []
 
             async def connect_and_wait(node):

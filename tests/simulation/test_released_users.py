@@ -10,7 +10,7 @@ from grpc.aio import AioRpcError
 
 from fairlead.api.v1 import people_pb2
 from fairlead.client import contexts
-from fairlead_controller.api.services.users import InvitationService
+from fairlead_controller.users.invitations import InvitationService
 from fairlead_testing.released import each_release_with, select_recorded
 from fairlead_testing.simulation.released_fleet import AFTER_RECORDING_SECONDS, connect, run_upgraded_controller
 from fairlead_testing.virtual_time import run_virtual
@@ -97,7 +97,8 @@ def test_open_invitation_is_accepted(release):
         token = parse_token(release.read_text("users/ivan.invitation").partition("@")[0])
         request = people_pb2.AcceptInvitationRequest(secret=token.secret, csr=build_csr(generate_key()))
         context = Mock(peer=lambda: "ipv4:192.0.2.1:40000")
-        accepted = await InvitationService(controller.subsystems.deps).AcceptInvitation(request, context)
+        deps = controller.subsystems.deps
+        accepted = await InvitationService(deps, deps.endpoints).AcceptInvitation(request, context)
         listed = await call(controller, accepted.certificate, "TenantService/ListTenants", {})
         assert [tenant["namespaces"] for tenant in listed["tenants"]] == [["blog", "blog-staging"]]
 

@@ -17,13 +17,14 @@ from typing import Any, TypeVar
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, operations_pb2
 from fairlead.client.source import read_source
-from fairlead_cli import contexts, request_id
 from fairlead_cli.bringup.processes import CHILDREN, StepError, raise_if_interrupted
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client, connect
+from fairlead_cli.connection import request_id
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client, connect
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.framework.operation import check_succeeded, follow_operation
-from fairlead_cli.lookup import list_nodes
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.progress import OperationStatusDisplay, format_step
 from fairlead_wire.display.formatting import get_state_color
 from fairlead_wire.errors import Refused

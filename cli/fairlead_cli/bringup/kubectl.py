@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 
 from fairlead_cli.bringup.processes import try_command
-from fairlead_cli.shipped_files import SPEC
+from fairlead_cli.system.shipped_files import SPEC
 from fairlead_wire.util.atomic_files import replace_file
 from fairlead_wire.util.config_paths import get_state_home
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from threading import Event, Lock, Thread
 from typing import IO
 
-from fairlead_cli.child_process import read_output_lines, start_process
+from fairlead_cli.system.child_process import read_output_lines, start_process
 from fairlead_wire.errors import FairleadError
 
 InputWriter = Callable[[IO[bytes]], object]

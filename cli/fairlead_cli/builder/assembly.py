@@ -25,7 +25,7 @@ from fairlead_cli.builder.upstream.pull import pull_image
 from fairlead_cli.builder.variant import detect_architecture
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
-from fairlead_cli.shipped_files import find_package_dirs
+from fairlead_cli.system.shipped_files import find_package_dirs
 from fairlead_wire.images.labels import NEEDS_GLIBC_LABEL
 
 MAX_PARALLEL_IMAGES = 4

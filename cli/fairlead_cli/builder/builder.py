@@ -41,7 +41,7 @@ from fairlead_cli.builder.variant import (
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.progress import ProgressCallback, StepReporter, ignore_progress
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_wire.images.versions import Versions
 
 BuildSource = Literal["auto", "upstream", "source"]

@@ -10,7 +10,7 @@ from fairlead_cli.builder.cache import BuildCache, build_changed_sources_error, 
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.recipe import Download, Recipe, RecipeCatalog, load_recipes
 from fairlead_cli.builder.variant import BuildVariant, detect_architecture
-from fairlead_cli.shipped_files import find_package_dirs
+from fairlead_cli.system.shipped_files import find_package_dirs
 
 FORMAT_VERSION = "1"  # increase this when a change to the builder changes its output
 MISSING_CA_BUNDLE = b""

@@ -18,7 +18,7 @@ from typing import Any
 from fairlead_cli.builder.cache import BuildCache, compute_key, compute_tree_digest, walk_files
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter
-from fairlead_cli.shipped_files import WHEEL_DATA_DIR
+from fairlead_cli.system.shipped_files import WHEEL_DATA_DIR
 from fairlead_wire.images.platforms import KERNEL_ARCHITECTURES
 
 PYTHON_VERSION = "3.13"  # of Debian 13

@@ -13,7 +13,7 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationErr
 from fairlead_cli.builder import kubernetes_releases, program_versions, python_files
 from fairlead_cli.builder.go.toolchain import GO_VERSION, select_go_release
 from fairlead_cli.builder.program_versions import Table
-from fairlead_cli.shipped_files import RECIPES
+from fairlead_cli.system.shipped_files import RECIPES
 from fairlead_wire.errors import Invalid, Problem
 from fairlead_wire.images.own_images import is_own_image
 from fairlead_wire.images.references import to_familiar_name

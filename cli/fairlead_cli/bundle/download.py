@@ -17,7 +17,6 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import BinaryIO
 
-from fairlead_cli import shipped_files
 from fairlead_cli.builder.cache import get_default_cache_root
 from fairlead_cli.builder.retries import retry_transfer
 from fairlead_cli.builder.upstream.locations import read_locations
@@ -25,6 +24,7 @@ from fairlead_cli.images.archive import CHUNK_BYTES
 from fairlead_cli.images.block_gzip import MAX_CONTENT_BYTES
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter
+from fairlead_cli.system import shipped_files
 from fairlead_wire.errors import Invalid, Refused
 from fairlead_wire.util.http_client import open_url
 

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from fairlead.api.v1 import clusters_pb2, images_pb2
-from fairlead_cli import lookup
 from fairlead_cli.bundle import layout
 from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.kubernetes_release import ADDONS, COMPONENTS
 from fairlead_cli.bundle.reader import Bundle
-from fairlead_cli.client import Client
+from fairlead_cli.connection import lookup
+from fairlead_cli.connection.client import Client
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.upload import ImageUpload, UploadResult, list_fleet_images, upload_images
 from fairlead_wire.errors import Refused

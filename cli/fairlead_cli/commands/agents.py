@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import agents_pb2
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.framework.operation import handle_interrupt
 from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result

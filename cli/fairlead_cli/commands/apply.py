@@ -12,8 +12,9 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.source import read_source
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.commands.plan import print_plan
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, ClusterPlan, find_route, is_bundle_failure
 from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.operation import (
@@ -32,7 +33,6 @@ from fairlead_cli.framework.options import (
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_document
 from fairlead_cli.framework.prompts import can_prompt, require_consent
-from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.findings import format_findings, has_errors

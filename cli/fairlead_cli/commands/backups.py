@@ -14,7 +14,16 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import backups_pb2, concerns_pb2, fleet_pb2, snapshots_pb2, volumes_pb2
-from fairlead_cli.backup_coverage import (
+from fairlead_cli.commands import backup_now, recovery, snapshots
+from fairlead_cli.commands.backup_now import CREATE_TIMEOUT_SECONDS, fetch_settings
+from fairlead_cli.commands.registries import STDIN, read_ca_file
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import list_clusters, list_concerns
+from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
+from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.install.remaining_tasks import read_tasks
+from fairlead_cli.recovery.backup_coverage import (
     BackupFacts,
     assess_coverage,
     find_off_site,
@@ -22,19 +31,10 @@ from fairlead_cli.backup_coverage import (
     omit_listed_gaps,
     select_backup_concerns,
 )
-from fairlead_cli.client import Client
-from fairlead_cli.commands import backup_now, recovery, snapshots
-from fairlead_cli.commands.backup_now import CREATE_TIMEOUT_SECONDS, fetch_settings
-from fairlead_cli.commands.registries import STDIN, read_ca_file
-from fairlead_cli.framework.options import create_group_app, format_examples, get_global_options, run_with_client
-from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.framework.prompts import run_prompt
-from fairlead_cli.lookup import list_clusters, list_concerns
-from fairlead_cli.render.backup_coverage import convert_coverage, format_coverage, format_gaps
+from fairlead_cli.recovery.backup_table import convert_coverage, format_coverage, format_gaps
 from fairlead_cli.render.concerns import add_concerns_heading, format_concerns
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.setup_tasks import read_tasks
 from fairlead_wire.display.formatting import format_time_ago, get_short_name
 from fairlead_wire.errors import FairleadError, Invalid
 from fairlead_wire.security.s3_credentials import S3Credentials, parse_credentials, read_credentials_file

@@ -29,7 +29,7 @@ from fairlead_cli.images.render import show_progress
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.rich_console import EscapingConsole
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import get_architecture
 

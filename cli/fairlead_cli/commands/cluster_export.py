@@ -11,8 +11,8 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2, snapshots_pb2
 from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.commands.snapshots import create_private_file, download_snapshot
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.framework.options import ClusterName, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_wire.display.formatting import get_short_name

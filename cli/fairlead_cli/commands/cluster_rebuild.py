@@ -11,11 +11,11 @@ import typer
 from fairlead.api.v1 import fleet_pb2, nodes_pb2, restores_pb2, snapshots_pb2
 from fairlead_cli.commands.fleet import get_fleet
 from fairlead_cli.commands.restore import CALL_TIMEOUT_SECONDS, RECONNECT_TIMEOUT_SECONDS
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.framework.options import ClusterName, DryRunFlag, YesOption, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.framework.prompts import confirm_by_name
-from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.restores import format_preview

@@ -9,10 +9,10 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
-from fairlead_cli import contexts
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, NoController
 from fairlead_cli.commands import apply, cluster_export, cluster_rebuild, hook_logs, plan
 from fairlead_cli.commands.restore import RECOVER_EXAMPLES, recover
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, NoController
+from fairlead_cli.connection.lookup import get_cluster, list_clusters, list_nodes, list_warnings
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.operation import (
     Operation,
@@ -39,7 +39,7 @@ from fairlead_cli.framework.output import (
     print_list,
 )
 from fairlead_cli.framework.prompts import confirm_by_name
-from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes, list_warnings
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.clusters import format_cluster, format_clusters_table
 from fairlead_cli.render.console import colorize, print_err, print_out
 from fairlead_cli.render.plain_values import format_json, to_plain

@@ -271,7 +271,7 @@ def _run_on_server(context: typer.Context, is_takeover: bool = False) -> None:
     from fairlead_cli.install.access import FleetAccess
     from fairlead_cli.install.administration import parse_command, plan_command
     from fairlead_cli.install.takeover.steps import TakeoverPlanner
-    from fairlead_cli.supply_route import build_route, store_route
+    from fairlead_cli.local_state.image_origin import build_route, store_route
 
     options: _GroupOptions = context.obj
     words = [context.command.name or "", *list_arguments(context)]

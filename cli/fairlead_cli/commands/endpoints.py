@@ -12,7 +12,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import endpoints_pb2 as pb
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import print_err

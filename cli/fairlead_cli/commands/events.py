@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import events_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import ClusterFilter, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document, format_stream_item
 from fairlead_cli.render.console import colorize, print_out

@@ -6,10 +6,10 @@ from typing import Annotated
 
 import typer
 
-from fairlead_cli import shipped_files
 from fairlead_cli.framework.options import create_command_app, format_examples
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.tables import format_table
+from fairlead_cli.system import shipped_files
 from fairlead_wire.errors import Missing
 
 app = create_command_app()

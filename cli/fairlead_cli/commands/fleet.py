@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import fleet_pb2, notifications_pb2
-from fairlead_cli.client import Client
 from fairlead_cli.commands import endpoints
 from fairlead_cli.commands.fleet_ca import rejoin, rotate
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview

@@ -7,10 +7,10 @@ from typing import Any
 import typer
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import get_cluster, list_clusters
 from fairlead_cli.framework.options import ClusterFilter, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.lookup import get_cluster, list_clusters
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.display.log_excerpts import indent_excerpt

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from fairlead_cli import contexts
 from fairlead_cli.framework.operation import format_command
 from fairlead_cli.framework.options import YesFlag, create_command_app, format_examples, get_global_options
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.framework.prompts import require_consent
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import Invalid
 from fairlead_wire.util.text_files import read_text
@@ -183,7 +183,7 @@ def install(
     from fairlead_cli.install.nodes import JoinOptions
     from fairlead_cli.install.spec import read_name_and_kubernetes_release
     from fairlead_cli.install.upgrade import plan_upgrade
-    from fairlead_cli.supply_route import build_route, store_route
+    from fairlead_cli.local_state.image_origin import build_route, store_route
 
     _validate_install_options(upgrade=upgrade, images_only=images_only, acme=acme, web_port=web_port)
     release = kubernetes

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from fairlead_cli import shipped_files
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.progress import build_summary_table, outcomes_to_plain, run_with_display
 from fairlead_cli.bringup.steps import SetupStep, StepOutcome
@@ -36,6 +35,7 @@ from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, Po
 from fairlead_cli.lab.preflight.checks import HostCheck
 from fairlead_cli.render.console import colorize, print_out
 from fairlead_cli.render.rich_console import EscapingConsole
+from fairlead_cli.system import shipped_files
 from fairlead_wire.errors import Invalid
 
 if TYPE_CHECKING:  # the bundle modules are slow to import, and few labs use a bundle

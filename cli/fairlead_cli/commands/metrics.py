@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import fleet_pb2, web_pb2
-from fairlead_cli.client import Client
 from fairlead_cli.commands.web import MAX_DAYS, parse_days, require_dashboard_url
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import print_err, write_out

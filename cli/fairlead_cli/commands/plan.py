@@ -9,8 +9,7 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
-from fairlead_cli import contexts
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, announce_download, find_route
 from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.missing_images import MissingImagesResult, find_missing_images
@@ -23,6 +22,7 @@ from fairlead_cli.framework.options import (
     run_with_client,
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.missing_images import format_missing_images
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.plans import format_plan, has_changes, is_blocked

@@ -13,9 +13,8 @@ from typing import TypeVar
 import typer
 
 from fairlead.api.v1 import snapshots_pb2, volumes_pb2
-from fairlead_cli import contexts
-from fairlead_cli import recovery_choices as choices
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import get_config, list_clusters, list_nodes
 from fairlead_cli.framework.options import (
     add_global_options,
     create_command_app,
@@ -25,9 +24,10 @@ from fairlead_cli.framework.options import (
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.framework.prompts import is_interactive, run_prompt
-from fairlead_cli.lookup import get_config, list_clusters, list_nodes
-from fairlead_cli.recovery_choices import Choice, Loss, Situation
-from fairlead_cli.recovery_files import get_recovery_directory
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.recovery_files import get_recovery_directory
+from fairlead_cli.recovery import choices
+from fairlead_cli.recovery.choices import Choice, Loss, Situation
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid, Missing, Refused, Unreachable
@@ -94,8 +94,8 @@ def _print_templates(context: typer.Context, situation: Situation, output: Outpu
 
 def _read_situation(context: typer.Context) -> Situation:
     # These imports are slow, and `fairlead backup` imports this module.
-    from fairlead_cli.credential_fallback import is_outage
-    from fairlead_cli.membership import find_own_tenant
+    from fairlead_cli.kubeconfigs.credential_fallback import is_outage
+    from fairlead_cli.local_state.own_tenant import find_own_tenant
 
     async def fetch(client: Client) -> Situation:
         return Situation(*await asyncio.gather(list_clusters(client), list_nodes(client)))
@@ -119,9 +119,9 @@ def _read_situation(context: typer.Context) -> Situation:
 
 def _find_survivors(context: contexts.Context) -> list[str]:
     """Return the control plane nodes in the emergency kubeconfigs whose API servers respond."""
-    from fairlead_cli import emergency_kubeconfig
-    from fairlead_cli.api_server_probe import list_responding
-    from fairlead_cli.kubeconfig_file import get_servers
+    from fairlead_cli.kubeconfigs import emergency_kubeconfig
+    from fairlead_cli.kubeconfigs.api_server_probe import list_responding
+    from fairlead_cli.kubeconfigs.kubeconfig_file import get_servers
 
     survivors: list[str] = []
     for cluster in emergency_kubeconfig.list_clusters(context):

@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import registries_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,

@@ -9,7 +9,7 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2, rehearsals_pb2
 from fairlead.client.source import read_source
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS
 from fairlead_cli.framework.bundle_check import find_route
 from fairlead_cli.framework.options import SpecFileOption, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result

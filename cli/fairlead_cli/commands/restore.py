@@ -11,9 +11,10 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import operations_pb2, restores_pb2
-from fairlead_cli.client import Client
 from fairlead_cli.commands.snapshot_upload import upload_snapshot
 from fairlead_cli.commands.volume_changes import format_missing_command, require_volume_storage, restore_missing_volumes
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
 from fairlead_cli.framework.options import (
     ClusterName,
@@ -26,7 +27,6 @@ from fairlead_cli.framework.options import (
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_document, print_result
 from fairlead_cli.framework.prompts import confirm_by_name, confirm_on_terminal
-from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.restores import format_completion, format_preview

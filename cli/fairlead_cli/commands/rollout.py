@@ -14,6 +14,7 @@ from fairlead_cli.commands.fleet_ca.rotate import rotate_ca, show_rotation
 from fairlead_cli.commands.node.reboot import cancel_reboot
 from fairlead_cli.commands.rollout_activities import fetch_activities, follow_activities, format_other_activities
 from fairlead_cli.commands.rollout_undo import undo_rollout
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.framework.cluster_argument import DEFAULT_HELP, PROMPTED_DEFAULT_HELP, find_only_cluster, will_prompt
 from fairlead_cli.framework.operation import (
     OperationRun,
@@ -31,7 +32,6 @@ from fairlead_cli.framework.options import (
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
 from fairlead_cli.framework.prompts import ask, is_interactive, require_consent
-from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.keys.rotations import format_dependents
 from fairlead_cli.render.phases import format_phase_state, format_rolling_summary

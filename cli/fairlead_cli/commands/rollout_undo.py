@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from fairlead.api.v1 import rollbacks_pb2
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS
 from fairlead_cli.framework.operation import Operation, OperationRun, handle_interrupt
 from fairlead_cli.framework.prompts import require_consent
 from fairlead_cli.render.console import colorize, print_err

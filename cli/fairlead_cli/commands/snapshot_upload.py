@@ -11,7 +11,7 @@ from pathlib import Path
 from fairlead.api.v1 import snapshots_pb2
 from fairlead.client.duplex import Duplex
 from fairlead.client.snapshot_files import read_import_requests
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import format_size
 from fairlead_wire.errors import Invalid, Unreachable

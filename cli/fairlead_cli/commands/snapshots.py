@@ -16,9 +16,9 @@ import typer
 
 from fairlead.api.v1 import snapshots_pb2
 from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
-from fairlead_cli.client import Client
 from fairlead_cli.commands.restore import add_snapshot_commands
 from fairlead_cli.commands.snapshot_upload import upload_snapshot
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import (
     ClusterName,
     DryRunFlag,

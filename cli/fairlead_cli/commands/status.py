@@ -12,12 +12,13 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, events_pb2, nodes_pb2, tenants_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import get_cluster, list_clusters, list_concerns, list_nodes, list_warnings
 from fairlead_cli.framework.options import ClusterFilter, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_stream_item, print_result
-from fairlead_cli.lookup import get_cluster, list_clusters, list_concerns, list_nodes, list_warnings
-from fairlead_cli.membership import find_own_tenant
-from fairlead_cli.recovery_files import list_clusters as list_emergency_clusters
+from fairlead_cli.install.remaining_tasks import SetupTask, decline_tasks, format_tasks, list_open_tasks
+from fairlead_cli.local_state.own_tenant import find_own_tenant
+from fairlead_cli.local_state.recovery_files import list_clusters as list_emergency_clusters
 from fairlead_cli.render.applications import collect_summaries, format_applications, format_off_site_table
 from fairlead_cli.render.cluster_backups import format_backups_table, format_restore_summary
 from fairlead_cli.render.clusters import format_addons_table, format_clusters_table, format_helm_releases_table
@@ -28,7 +29,6 @@ from fairlead_cli.render.nodes import format_nodes_table
 from fairlead_cli.render.phases import format_rolling_summary
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tenants import convert_tenant, format_tenant_status
-from fairlead_cli.setup_tasks import SetupTask, decline_tasks, format_tasks, list_open_tasks
 from fairlead_wire.display.tenants import RESOURCES
 from fairlead_wire.errors import Unreachable
 
@@ -150,7 +150,7 @@ def status(
             report = await _fetch_report(client, cluster)
         except Unreachable as error:
             if output is OutputFormat.TABLE and list_emergency_clusters(client.context):
-                from fairlead_cli.emergency_status import print_emergency_status  # slow to import
+                from fairlead_cli.recovery.emergency_status import print_emergency_status  # slow to import
 
                 await print_emergency_status(client.context, cluster, error)
             raise

@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, choose_writer, print_document
 from fairlead_cli.render.console import print_err

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import tenants_pb2 as pb
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import ListFormat, ListOutputOption, OutputFormat, print_list, print_result
 from fairlead_cli.render import tenants

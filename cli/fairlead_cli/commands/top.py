@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
 from fairlead_cli.render.console import is_terminal
 from fairlead_wire.errors import Missing, Refused

@@ -10,9 +10,9 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import relays_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.port_forward import ForwardingRpc, listen_locally, parse_address
 from fairlead_cli.framework.options import ClusterName, create_command_app, format_examples, run_with_client
-from fairlead_cli.port_forward import ForwardingRpc, listen_locally, parse_address
 from fairlead_cli.render.console import print_out
 
 app = create_command_app()

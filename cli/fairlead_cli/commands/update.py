@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_cli import contexts
-from fairlead_cli.client import Client
 from fairlead_cli.commands.install import PasswordOption, SkipCheckOption, SourceOption, SshConfigOption, open_bundle
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.framework.bundle_check import find_route
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import Operation, OperationRun, format_command
@@ -26,10 +26,10 @@ from fairlead_cli.framework.options import (
     run_with_client,
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.lookup import get_cluster
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.image_origin import build_route
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.supply_route import build_route
 from fairlead_wire.errors import Invalid, Refused
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from fairlead_cli import contexts
 from fairlead_cli.commands.fleet import get_fleet
 from fairlead_cli.framework.options import create_command_app, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.console import print_out
 
 app = create_command_app()

@@ -10,8 +10,8 @@ from typing import Any
 from fairlead.api.v1 import volumes_pb2
 from fairlead.api.v1.volumes_pb2 import VolumeChange, VolumeOperation
 from fairlead.client.connection import NODE_CALL_SECONDS
-from fairlead_cli.client import Client
 from fairlead_cli.commands.volume_pods import wait_for_pods
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
 from fairlead_cli.framework.options import run_with_client
 from fairlead_cli.framework.output import exit_with_preview, print_document

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from fairlead.api.v1 import volumes_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.framework.options import run_with_client
 from fairlead_cli.render.console import print_err

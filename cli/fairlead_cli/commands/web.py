@@ -10,10 +10,10 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import web_pb2 as pb
-from fairlead_cli.browser import has_display, is_trusted, open_secret_link
-from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.commands.access.users import UserRole
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.port_forward import ForwardingRpc, listen_locally
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -23,10 +23,10 @@ from fairlead_cli.framework.output import (
     print_list,
     print_result,
 )
-from fairlead_cli.port_forward import ForwardingRpc, listen_locally
 from fairlead_cli.render.console import print_err, print_out, write_out
 from fairlead_cli.render.plain_values import format_enum_field, to_plain
 from fairlead_cli.render.tables import format_table
+from fairlead_cli.system.browser import has_display, is_trusted, open_secret_link
 from fairlead_wire.display.formatting import format_time_ago, format_time_until, get_short_name
 from fairlead_wire.errors import FairleadError, Invalid, Refused, Unreachable
 

@@ -10,13 +10,13 @@ import typer
 
 from fairlead.api.v1 import events_pb2, explanations_pb2
 from fairlead.client.connection import CALL_SECONDS, EXPLAIN_CALL_SECONDS
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import list_clusters
 from fairlead_cli.framework.options import create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
-from fairlead_cli.lookup import list_clusters
+from fairlead_cli.install.remaining_tasks import SetupTask, format_tasks, list_open_tasks, read_tasks
 from fairlead_cli.render.explanations import format_explanations
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.setup_tasks import SetupTask, format_tasks, list_open_tasks, read_tasks
 
 app = create_command_app()
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from fairlead.api.v1 import docker_pb2
 from fairlead.client.duplex import Duplex
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.docker.streams import OutputSink
 from fairlead_cli.docker.terminal import STDIN, get_window_size, handle_signals, read_input_blocks, use_raw_mode
 from fairlead_wire.errors import Unreachable

@@ -10,11 +10,11 @@ from typing import Any
 
 import typer
 
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import NodeSelector, resolve_nodes
 from fairlead_cli.docker.error_reasons import get_reason
 from fairlead_cli.docker.fanout import NodePrefix, add_node_to_error, error_to_json, exit_if_failed
 from fairlead_cli.framework.options import BasicFormat, run_with_client
-from fairlead_cli.node_selection import NodeSelector, resolve_nodes
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.errors import print_error
 from fairlead_cli.render.plain_values import format_json

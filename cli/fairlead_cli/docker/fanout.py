@@ -10,9 +10,9 @@ from typing import Any, Generic, TypeVar
 
 import typer
 
-from fairlead_cli.client import Client, NoController
+from fairlead_cli.connection.client import Client, NoController
+from fairlead_cli.connection.node_selection import NodeSelector, resolve_nodes
 from fairlead_cli.framework.options import BasicFormat, run_with_client
-from fairlead_cli.node_selection import NodeSelector, resolve_nodes
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.errors import print_error
 from fairlead_cli.render.plain_values import format_json

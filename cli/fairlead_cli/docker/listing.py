@@ -8,13 +8,13 @@ from typing import Annotated, Any
 
 import typer
 
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import NodeSelector, resolve_nodes
 from fairlead_cli.docker import fanout
 from fairlead_cli.docker.formatting.tabwriter import align_columns
 from fairlead_cli.docker.template.evaluator import GoTemplate, TemplateRow
 from fairlead_cli.docker.template.functions import HEADER_FUNCTIONS
 from fairlead_cli.framework.options import BasicFormat, run_with_client
-from fairlead_cli.node_selection import NodeSelector, resolve_nodes
 from fairlead_cli.render.console import write_out
 from fairlead_cli.render.plain_values import format_json
 from fairlead_wire.protocol.docker_calls import RESPONSE_TIMEOUT_SECONDS

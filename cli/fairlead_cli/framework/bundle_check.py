@@ -7,10 +7,10 @@ from collections.abc import Collection
 import typer
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_cli import contexts
 from fairlead_cli.framework.options import get_global_options
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.image_origin import SupplyRoute, read_route
 from fairlead_cli.render.findings import has_errors
-from fairlead_cli.supply_route import SupplyRoute, read_route
 from fairlead_wire.errors import FairleadError
 
 BUNDLE_CHECK = "bundle"

@@ -48,9 +48,9 @@ def will_prompt(context: typer.Context) -> bool:
 
 def find_only_cluster(context: typer.Context) -> str:
     """Return the name of the only cluster that the user can see. Raises `Missing` or `Invalid`."""
-    from fairlead_cli import contexts
-    from fairlead_cli.lookup import list_clusters  # gRPC is slow to import
-    from fairlead_cli.membership import find_own_tenant
+    from fairlead_cli.connection.lookup import list_clusters  # gRPC is slow to import
+    from fairlead_cli.local_state import contexts
+    from fairlead_cli.local_state.own_tenant import find_own_tenant
 
     if tenant := find_own_tenant(contexts.find(get_global_options(context).context)):
         return tenant.cluster

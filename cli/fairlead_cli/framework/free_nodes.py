@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import typer
 
 from fairlead.api.v1 import nodes_pb2
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.framework.options import get_global_options, run_with_client
-from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError

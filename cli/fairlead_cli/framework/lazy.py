@@ -45,7 +45,7 @@ def load_command(name: str, lazy: LazyCommand) -> Any:
     if lazy.nested:
         _add_lazy_commands(command, lazy.nested)
     if COMPLETION_ENV in os.environ:
-        from fairlead_cli.shell_completion import install_name_completers
+        from fairlead_cli.completion.shell import install_name_completers
 
         install_name_completers(command)
     return command

@@ -14,7 +14,7 @@ from fairlead_wire.errors import FairleadError
 
 if TYPE_CHECKING:
     from fairlead.api.v1 import clusters_pb2, images_pb2
-    from fairlead_cli.client import Client
+    from fairlead_cli.connection.client import Client
 
 # The controller waits five seconds for nodes, or longer for a slow one.
 FIND_TIMEOUT_SECONDS = NODE_CALL_SECONDS

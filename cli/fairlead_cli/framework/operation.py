@@ -23,8 +23,8 @@ from google.protobuf.message import Message
 
 from fairlead.api.v1 import operations_pb2
 from fairlead.client.connection import NODE_CALL_SECONDS
-from fairlead_cli import request_id
-from fairlead_cli.client import Client
+from fairlead_cli.connection import request_id
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import BARE_YES, add_global_options, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, choose_writer, print_result
 from fairlead_cli.render.console import print_err

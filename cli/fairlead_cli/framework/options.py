@@ -19,7 +19,7 @@ from fairlead_wire.errors import FairleadError
 from fairlead_wire.util.pasted_secrets import is_credential
 
 if TYPE_CHECKING:
-    from fairlead_cli.client import Client
+    from fairlead_cli.connection.client import Client
 
 T = TypeVar("T")
 _CONTROLLER_COMMAND_PATTERN = re.compile("`fairlead (?!--context |context |lab )")
@@ -100,7 +100,7 @@ def is_specified(context: typer.Context, parameter: str) -> bool:
 
 def run_with_client(context: typer.Context, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
     """Run `work` with a client for the selected context and return its result."""
-    from fairlead_cli import client
+    from fairlead_cli.connection import client
 
     with add_global_options(context):
         return client.run_with_client(get_global_options(context).context, partial(_run_work, work))
@@ -108,18 +108,18 @@ def run_with_client(context: typer.Context, work: Callable[[Client], Coroutine[A
 
 async def _run_work(work: Callable[[Client], Coroutine[Any, Any, T]], client: Client) -> T:
     """Run a command's calls, and maintain the emergency kubeconfigs. Their module is slow to import."""
-    from fairlead_cli.recovery_files import claim_daily_check, is_user_refusal
+    from fairlead_cli.local_state.recovery_files import claim_daily_check, is_user_refusal
 
     try:
         result = await work(client)
     except FairleadError as error:
         if is_user_refusal(error):
-            from fairlead_cli.emergency_kubeconfig import record_refusal
+            from fairlead_cli.kubeconfigs.emergency_kubeconfig import record_refusal
 
             record_refusal(client.context)
         raise
     if claim_daily_check(client.context, time.time()):
-        from fairlead_cli.emergency_kubeconfig import refresh_all
+        from fairlead_cli.kubeconfigs.emergency_kubeconfig import refresh_all
 
         await refresh_all(client)
     return result

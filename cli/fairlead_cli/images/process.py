@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from fairlead_cli.child_process import read_output_lines, start_process
 from fairlead_cli.images.errors import ImageError
+from fairlead_cli.system.child_process import read_output_lines, start_process
 
 MAX_ERROR_LINES = 12  # the last output lines of a failed command that its error includes
 GRACE_SECONDS = 5.0

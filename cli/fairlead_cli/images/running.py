@@ -9,7 +9,7 @@ from contextlib import aclosing
 from typing import IO
 
 from fairlead.api.v1 import images_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_wire.errors import Invalid, Unreachable
 
 IDLE_TIMEOUT_SECONDS = 60.0

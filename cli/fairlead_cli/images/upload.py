@@ -15,7 +15,7 @@ import grpc
 
 from fairlead.api.v1 import images_pb2
 from fairlead.client.duplex import Duplex
-from fairlead_cli.client import PATIENCE_SECONDS, Client
+from fairlead_cli.connection.client import PATIENCE_SECONDS, Client
 from fairlead_cli.images.archive import Blob
 from fairlead_cli.images.progress import StepReporter
 from fairlead_wire.display.formatting import format_size

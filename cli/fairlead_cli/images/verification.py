@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from fairlead.api.v1 import images_pb2
 from fairlead.client.failures import UNKNOWN_THERE
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_wire.errors import FairleadError
 
 VERIFY_TIMEOUT_SECONDS = 3600.0

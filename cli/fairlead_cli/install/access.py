@@ -19,17 +19,17 @@ from typing import Any, TypeVar
 from fairlead.api.v1 import clusters_pb2, fleet_pb2, people_pb2
 from fairlead.client.endpoints import pin_context
 from fairlead.client.proxy import host_and_port
-from fairlead_cli import contexts
 from fairlead_cli.bringup.fleet import ClusterTarget, run_with_client
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.install.addresses import list_outside_names
 from fairlead_cli.install.checks import DOWNLOAD_CHECK
 from fairlead_cli.install.facts import Server, parse_fleet_port
 from fairlead_cli.install.hosts import Host
-from fairlead_cli.kubeconfig_routes import TUNNEL_HOST
-from fairlead_cli.lookup import list_nodes
+from fairlead_cli.kubeconfigs.routes import TUNNEL_HOST
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.findings import format_findings
 from fairlead_cli.render.fleet import needs_confirmation

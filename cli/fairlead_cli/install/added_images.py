@@ -12,12 +12,12 @@ from typing import cast
 
 import typer
 
-from fairlead_cli import contexts
 from fairlead_cli.bringup.progress import run_with_display
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.variant import ImageSource
 from fairlead_cli.bundle.open_verified import open_verified_bundle
 from fairlead_cli.bundle.upload import import_images
+from fairlead_cli.connection.lookup import get_cluster, list_nodes
 from fairlead_cli.framework.bundle_check import ClusterPlan, find_route
 from fairlead_cli.framework.operation import format_command
 from fairlead_cli.framework.options import get_global_options
@@ -31,10 +31,10 @@ from fairlead_cli.install.image_needs import add_supply_steps, connect_controlle
 from fairlead_cli.install.images import choose_images, create_reporter, list_outdated
 from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.refill import wait_for_refill
-from fairlead_cli.lookup import get_cluster, list_nodes
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.image_origin import SupplyRoute, store_route
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.rich_console import EscapingConsole
-from fairlead_cli.supply_route import SupplyRoute, store_route
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Refused
 from fairlead_wire.images.platforms import normalize_platform

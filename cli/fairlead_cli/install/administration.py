@@ -11,8 +11,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import IO
 
-from fairlead_cli import contexts
 from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, wait_for_controller
 from fairlead_cli.install.connections import check_controller_access
@@ -23,7 +23,7 @@ from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.nodes import add_docker_step
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.lookup import list_nodes
+from fairlead_cli.local_state import contexts
 from fairlead_wire.errors import Exists, FairleadError, Missing, Problem
 from fairlead_wire.images.platforms import normalize_platform
 from fairlead_wire.protocol.command_results import decode_error

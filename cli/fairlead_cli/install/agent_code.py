@@ -6,7 +6,7 @@ import io
 import zipfile
 from collections.abc import Iterable
 
-from fairlead_cli import shipped_files
+from fairlead_cli.system import shipped_files
 
 
 def build_archive(entry_point: str, packages: Iterable[str]) -> bytes:

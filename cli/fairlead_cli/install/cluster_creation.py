@@ -10,8 +10,8 @@ from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.source import read_source
 from fairlead_cli.bringup.fleet import find_unfinished_operation, finish_operation, submit_spec
 from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.install.access import FleetAccess
-from fairlead_cli.lookup import get_cluster
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.util.atomic_files import replace_file
 

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field, replace
 from fairlead.api.v1 import fleet_pb2, nodes_pb2
 from fairlead.client.proxy import host_and_port
 from fairlead_cli.bringup.steps import MAX_PARALLEL_STEPS, cancel_on_exit
+from fairlead_cli.connection.lookup import get_cluster, get_config, list_clusters, list_nodes, list_warnings
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.addresses import has_private_and_public, is_private
@@ -27,8 +28,7 @@ from fairlead_cli.install.facts import Server, ServerFacts
 from fairlead_cli.install.firewalls import Firewalld, Ufw, group_ports, has_port, is_from_pods, is_within
 from fairlead_cli.install.hosts import Host
 from fairlead_cli.install.network import ADDRESS_CHECK, Network, check_controller_identity, join_network
-from fairlead_cli.kubeconfig_routes import API_SERVER_PORT
-from fairlead_cli.lookup import get_cluster, get_config, list_clusters, list_nodes, list_warnings
+from fairlead_cli.kubeconfigs.routes import API_SERVER_PORT
 from fairlead_cli.render.console import print_err
 from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_controller.offline.traffic import list_new_traffic, list_public_ports

@@ -12,12 +12,12 @@ from functools import partial
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.estimate import IMAGE_MEGABYTES
+from fairlead_cli.connection.lookup import get_config, list_nodes
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.checks import Failure, require_no_failures
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply, create_reporter
-from fairlead_cli.lookup import get_config, list_nodes
 from fairlead_controller.offline.disk import compute_reserve_bytes
 from fairlead_wire.display.formatting import format_size, get_short_name
 

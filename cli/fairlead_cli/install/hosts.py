@@ -20,11 +20,11 @@ from pathlib import Path
 from threading import Event
 from typing import IO
 
-from fairlead_cli import shipped_files
 from fairlead_cli.bringup.processes import CHILDREN, CommandResult, InputWriter, StepError, try_command
 from fairlead_cli.bringup.steps import ReportStatus
-from fairlead_cli.child_process import read_output_lines, start_process
 from fairlead_cli.framework.prompts import is_interactive
+from fairlead_cli.system import shipped_files
+from fairlead_cli.system.child_process import read_output_lines, start_process
 from fairlead_wire.errors import Invalid, Missing, Problem, Refused
 from fairlead_wire.util.terminal_text import escape_controls
 from fairlead_wire.util.text_files import read_text

@@ -13,15 +13,15 @@ from pathlib import Path
 
 from fairlead.api.v1 import clusters_pb2, operations_pb2
 from fairlead.client.source import build_source
-from fairlead_cli import request_id
 from fairlead_cli.bringup.fleet import find_unfinished_operation, finish_operation
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
+from fairlead_cli.connection import request_id
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.framework.bundle_check import remove_bundle_findings
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.plans import WORKSTATION, Plan
-from fairlead_cli.lookup import get_cluster
 from fairlead_cli.render.findings import has_errors
 from fairlead_cli.render.plans import format_plan_changes
 from fairlead_cli.render.rollouts.revisions import list_data_losses

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bundle.kubernetes_release import FLEET_IMAGES, STANDARD_IMAGES
+from fairlead_cli.connection.lookup import get_cluster, get_config, list_clusters
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks, disk_space
 from fairlead_cli.install.access import FleetAccess
@@ -17,7 +18,6 @@ from fairlead_cli.install.downloads import require_downloads
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.refill import wait_for_refill
-from fairlead_cli.lookup import get_cluster, get_config, list_clusters
 from fairlead_cli.render.console import print_err
 from fairlead_controller.offline.images import list_spec_images
 from fairlead_controller.offline.specs import ClusterConfig, parse_spec_text

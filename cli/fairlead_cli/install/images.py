@@ -15,7 +15,6 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import IO, cast
 
-from fairlead_cli import shipped_files
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.estimate import BuildCost, estimate_cost
 from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
@@ -46,6 +45,7 @@ from fairlead_cli.install.facts import Server
 from fairlead_cli.install.mirrors import read_mirror_settings
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.missing_images import format_image_count
+from fairlead_cli.system import shipped_files
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import get_architecture
 from fairlead_wire.images.references import normalize_reference

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from fairlead_cli.bringup.kubectl import find_kubectl
 from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.connection.lookup import list_clusters
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, choose_unused_name
 from fairlead_cli.install.addresses import list_outside_names
@@ -48,7 +49,7 @@ from fairlead_cli.install.nodes import (
     wait_for_node,
 )
 from fairlead_cli.install.plans import WORKSTATION, Plan
-from fairlead_cli.install.remaining import add_remaining_tasks
+from fairlead_cli.install.remaining_step import add_remaining_tasks
 from fairlead_cli.install.replacement import set_web_port
 from fairlead_cli.install.spec import can_serve_ingress, count_control_planes, render_spec
 from fairlead_cli.install.workstation import (
@@ -61,8 +62,7 @@ from fairlead_cli.install.workstation import (
     verify_access,
     write_kubeconfigs,
 )
-from fairlead_cli.kubeconfig_file import get_default_path
-from fairlead_cli.lookup import list_clusters
+from fairlead_cli.kubeconfigs.kubeconfig_file import get_default_path
 from fairlead_controller.offline.specs import ClusterConfig, parse_spec_text
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid, Refused

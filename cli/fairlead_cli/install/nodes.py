@@ -15,7 +15,7 @@ from fairlead_cli.bringup.fleet import create_join_token, find_unfinished_operat
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
-from fairlead_cli.contexts import format_program
+from fairlead_cli.connection.lookup import get_cluster, list_clusters, list_nodes
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess
@@ -26,7 +26,7 @@ from fairlead_cli.install.facts import Server, ServerFacts
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.install.replacement import RolledBack, set_agent_controller
-from fairlead_cli.lookup import get_cluster, list_clusters, list_nodes
+from fairlead_cli.local_state.contexts import format_program
 from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid

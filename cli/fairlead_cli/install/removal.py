@@ -12,18 +12,18 @@ from contextlib import suppress
 from functools import partial
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, snapshots_pb2
-from fairlead_cli import contexts
 from fairlead_cli.bringup.fleet import finish_operation
 from fairlead_cli.bringup.steps import ReportStatus
+from fairlead_cli.connection.lookup import get_config, list_clusters, list_nodes
 from fairlead_cli.install import checks
 from fairlead_cli.install.access import FleetAccess, list_fleet_contexts
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.reset import NO_STATE, add_reset_check, add_reset_step, check_left_fleet
 from fairlead_cli.install.workstation import save_encryption_key
-from fairlead_cli.kubeconfig_file import get_default_path, read_kubeconfig, remove_plugin_entries
-from fairlead_cli.kubeconfig_issuing import write_kubeconfig
-from fairlead_cli.lookup import get_config, list_clusters, list_nodes
+from fairlead_cli.kubeconfigs.issuing import write_kubeconfig
+from fairlead_cli.kubeconfigs.kubeconfig_file import get_default_path, read_kubeconfig, remove_plugin_entries
+from fairlead_cli.local_state import contexts
 from fairlead_controller.offline.specs import ClusterConfig
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid, Missing, Problem, Refused, Unreachable

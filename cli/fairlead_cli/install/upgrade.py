@@ -6,10 +6,10 @@ from contextlib import suppress
 from functools import partial
 
 from fairlead.api.v1 import agents_pb2, fleet_pb2
-from fairlead_cli import request_id
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import wait_until
+from fairlead_cli.connection import request_id
 from fairlead_cli.install import checks, disk_space
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.hosts import CHANGE_TIMEOUT_SECONDS

@@ -15,8 +15,6 @@ from pathlib import Path
 from typing import Any
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli import contexts, shipped_files
-from fairlead_cli.api_server_probe import list_responding
 from fairlead_cli.bringup.kubectl import find_kubectl, install_kubectl
 from fairlead_cli.bringup.processes import StepError, try_command
 from fairlead_cli.bringup.steps import ReportStatus
@@ -24,15 +22,23 @@ from fairlead_cli.builder.recipe import Download, load_recipes
 from fairlead_cli.builder.upstream.download import download_programs
 from fairlead_cli.builder.upstream.locations import read_locations
 from fairlead_cli.bundle.selection import get_local_platform
-from fairlead_cli.credential_plugin import create_exec_kubeconfig
-from fairlead_cli.emergency_kubeconfig import fetch_endpoints, get_ca_bundle, may_replace_certificate, read_file
+from fairlead_cli.connection.lookup import get_cluster, get_config, list_nodes
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.install.access import FleetAccess, Route, list_fleet_contexts
 from fairlead_cli.install.addresses import list_outside_names
 from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import ImageSupply, create_reporter
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.kubeconfig_file import (
+from fairlead_cli.kubeconfigs.api_server_probe import list_responding
+from fairlead_cli.kubeconfigs.credential_plugin import create_exec_kubeconfig
+from fairlead_cli.kubeconfigs.emergency_kubeconfig import (
+    fetch_endpoints,
+    get_ca_bundle,
+    may_replace_certificate,
+    read_file,
+)
+from fairlead_cli.kubeconfigs.issuing import issue_emergency_kubeconfig, list_node_servers, write_kubeconfig
+from fairlead_cli.kubeconfigs.kubeconfig_file import (
     Kubeconfig,
     assemble_kubeconfig,
     get_default_path,
@@ -41,8 +47,8 @@ from fairlead_cli.kubeconfig_file import (
     read_kubeconfig,
     remove_plugin_entries,
 )
-from fairlead_cli.kubeconfig_issuing import issue_emergency_kubeconfig, list_node_servers, write_kubeconfig
-from fairlead_cli.kubeconfig_routes import (
+from fairlead_cli.kubeconfigs.kubernetes_access import AccessRequest
+from fairlead_cli.kubeconfigs.routes import (
     API_SERVER_PORT,
     TUNNEL_HOST,
     build_route,
@@ -52,9 +58,9 @@ from fairlead_cli.kubeconfig_routes import (
     list_other_addresses,
     set_working_routes,
 )
-from fairlead_cli.kubernetes_access import AccessRequest
-from fairlead_cli.lookup import get_cluster, get_config, list_nodes
-from fairlead_cli.recovery_files import get_kubeconfig_path, get_recovery_directory
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.recovery_files import get_kubeconfig_path, get_recovery_directory
+from fairlead_cli.system import shipped_files
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Refused
 from fairlead_wire.images.platforms import get_architecture

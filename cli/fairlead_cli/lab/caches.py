@@ -23,7 +23,7 @@ from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_wire.util.config_paths import get_state_home
 
 SCRATCH_NAME = re.compile(r"\.new-\w{8}")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shutil
 
-from fairlead_cli import contexts
 from fairlead_cli.lab import egress_guard
 from fairlead_cli.lab.controller import group, postgres, process
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
+from fairlead_cli.local_state import contexts
 
 REMOVE_TIMEOUT_SECONDS = 600.0  # the volumes of an installed server have many gigabytes
 KINDS = ("container", "network", "volume")  # in removal order, because containers use networks and volumes

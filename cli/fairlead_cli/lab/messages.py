@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 
-from fairlead_cli import contexts, shipped_files
 from fairlead_cli.bringup.kubectl import LOCAL_KUBECTL
 from fairlead_cli.images.render import format_estimate
 from fairlead_cli.lab import kubectl, product_cli, settings
@@ -13,6 +12,8 @@ from fairlead_cli.lab.images.image_source import MIN_ESTIMATE_SECONDS
 from fairlead_cli.lab.images.preparation import BuildEstimate
 from fairlead_cli.lab.images.selection import ImageSelection
 from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab
+from fairlead_cli.local_state import contexts
+from fairlead_cli.system import shipped_files
 
 
 def format_estimate_notice(origin: ImageOrigin, estimate: BuildEstimate) -> list[str]:

@@ -8,7 +8,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from fairlead_cli.bringup.processes import StepError
-from fairlead_cli.contexts import context_path
+from fairlead_cli.local_state.contexts import context_path
 from fairlead_wire.util.config_paths import get_state_home
 
 LABEL = "fairlead.lab"

@@ -12,13 +12,13 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from fairlead_cli import shipped_files
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.lab import ipv6, network
 from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
+from fairlead_cli.system import shipped_files
 
 # the image's entrypoint passes this runtime to dockerd if it exists
 RUNTIME_PATH = "/usr/local/bin/fairlead-lab-runtime"

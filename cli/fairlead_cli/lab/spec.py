@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fairlead_cli.lab import ipv6, network, settings
 from fairlead_cli.lab.names import AddonSet, Lab, PodRuntime, SecurityProfile
-from fairlead_cli.shipped_files import SPEC
+from fairlead_cli.system.shipped_files import SPEC
 
 RELEASE_LINE = re.compile(r"^(\s*kubernetes: )\S+", re.MULTILINE)
 NO_ADDONS = "  addons: {localStorage: false, metricsServer: false, networkPolicies: false}\n"

@@ -9,7 +9,7 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.lab import kubectl
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import POD as POD_FILE
+from fairlead_cli.system.shipped_files import POD as POD_FILE
 
 POD = "nginx-test"
 WELCOME_TEXT = "Welcome to nginx!"

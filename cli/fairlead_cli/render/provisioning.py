@@ -10,8 +10,8 @@ import base64
 from collections.abc import Mapping
 from enum import StrEnum
 
-from fairlead_cli import shipped_files
 from fairlead_cli.render.plain_values import format_json, format_yaml
+from fairlead_cli.system import shipped_files
 from fairlead_wire.images.proxy import DROP_IN, DROP_IN_FILE, ENVIRONMENT_FILE, ProxySettings, render_environment_file
 
 HAND_OVER_COMMAND = f"rm -f {ENVIRONMENT_FILE} {DROP_IN_FILE}"

@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from importlib.metadata import version
 
 from fairlead.api.v1 import clusters_pb2, events_pb2, fleet_pb2, images_pb2, nodes_pb2, operations_pb2, registries_pb2
-from fairlead_cli import request_id
-from fairlead_cli.client import Client, NoController
-from fairlead_cli.lookup import list_nodes
+from fairlead_cli.connection import request_id
+from fairlead_cli.connection.client import Client, NoController
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.support.diagnostics import Diagnostics
 from fairlead_wire.display.formatting import get_short_name

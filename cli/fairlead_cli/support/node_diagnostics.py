@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import aclosing
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.support.diagnostics import Diagnostics
 from fairlead_wire.protocol.docker_frames import OutputDecoder
 

@@ -14,7 +14,7 @@ from textual.screen import Screen
 from textual.widgets import Footer, Input, Static
 
 from fairlead.api.v1 import fleet_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.top.node import LogScreen, NodeScreen
 from fairlead_cli.top.table import TextTable
 from fairlead_wire.display.backups import describe_current_phase

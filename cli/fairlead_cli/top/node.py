@@ -13,8 +13,8 @@ from textual.screen import Screen
 from textual.widgets import Footer, Log, Static
 
 from fairlead.api.v1 import docker_pb2, nodes_pb2
-from fairlead_cli.client import Client
-from fairlead_cli.lookup import get_cluster
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.render.nodes import format_node
 from fairlead_cli.top.table import TextTable, render_cell
 from fairlead_wire.display.formatting import format_time_ago, get_short_name, strip_controls

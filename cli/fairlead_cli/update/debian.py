@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from fairlead.api.v1 import images_pb2
 from fairlead_cli.builder.bounded_download import DownloadFailed, read_url
 from fairlead_cli.builder.upstream.locations import DEBIAN_MIRROR_VARIABLE, locate_security_archive
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.images.running import list_running_images
 from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.images.build_tags import has_build_tag

@@ -9,7 +9,7 @@ from typing import NoReturn, cast
 
 from fairlead.api.v1 import clusters_pb2, operations_pb2, rollbacks_pb2
 from fairlead_cli.bringup.fleet import find_unfinished_operation
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS
 from fairlead_cli.framework.bundle_check import ClusterPlan, remove_bundle_findings
 from fairlead_cli.framework.operation import Operation, OperationRun, handle_interrupt
 from fairlead_cli.framework.prompts import ask, require_consent

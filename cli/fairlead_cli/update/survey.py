@@ -9,15 +9,15 @@ from dataclasses import dataclass, field
 from importlib.metadata import version
 
 from fairlead.api.v1 import clusters_pb2, fleet_pb2
-from fairlead_cli import shipped_files
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.build_comparison import find_rebuilds
 from fairlead_cli.bundle.document import BundleDocument
 from fairlead_cli.bundle.kubernetes_release import FAIRLEAD_IMAGES
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.images.running import list_running_images
-from fairlead_cli.lookup import list_nodes
-from fairlead_cli.supply_route import SupplyRoute
+from fairlead_cli.local_state.image_origin import SupplyRoute
+from fairlead_cli.system import shipped_files
 from fairlead_cli.update import choices
 from fairlead_cli.update.debian import DebianUpdates, find_debian_updates
 from fairlead_cli.update.published import find_published_patches

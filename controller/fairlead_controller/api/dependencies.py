@@ -5,17 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
 from importlib.metadata import version
 from typing import Protocol
 
 from fairlead_controller.api.authorization import Authorizer
-from fairlead_controller.backups.dependencies import BackupDependencies
+from fairlead_controller.api.core import Core
 from fairlead_controller.backups.manager import SnapshotManager
 from fairlead_controller.backups.status import ScheduleHistory
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.concurrency.background import create_supervisor
-from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.concurrency.loop_lag import LoopLagMonitor
 from fairlead_controller.concurrency.shared_runs import SharedRuns
 from fairlead_controller.image_recovery.holder_images import HolderImages
@@ -29,14 +27,11 @@ from fairlead_controller.model.security.credentials import Credential
 from fairlead_controller.model.tenant_usage import TenantSample
 from fairlead_controller.model.usage_history import UsageHistory
 from fairlead_controller.pki.fleet_trust import FleetTrustCache
-from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
 from fairlead_controller.reconcile.agent_upgrades import AgentUpgrader
 from fairlead_controller.reconcile.applications import ApplicationMonitor
-from fairlead_controller.store.port import Store
 from fairlead_controller.volumes.manager import VolumeManager
 from fairlead_controller.wiring.ports import (
-    Clock,
     ControllerBackups,
     Endpoints,
     FleetImages,
@@ -75,12 +70,9 @@ class RegistryStatus:
 
 
 @dataclass(frozen=True)
-class ApiDependencies:
-    """The interfaces through which API services use the rest of the controller."""
+class ApiDependencies(Core):
+    """The interfaces through which API services use the rest of the controller. `process.build` creates them."""
 
-    store: Store
-    clock: Clock
-    feed: ChangeFeed
     sessions: Sessions
     observations: ObservationView
     relays: Relays
@@ -91,6 +83,14 @@ class ApiDependencies:
     images: FleetImages
     backups: SnapshotManager
     endpoints: Endpoints
+    authorizer: Authorizer
+    fleet_trust: FleetTrustCache
+    volumes: VolumeManager
+    volume_schedules: ScheduleHistory
+    applications: ApplicationMonitor
+    holder_images: HolderImages
+    pushed_copies: PushedImageCopies
+    agent_upgrader: AgentUpgrader
     get_option_schema: SchemaLookup = get_no_schemas
     get_disk_usage: Callable[[], Awaitable[ControllerDisk]] = get_empty_disk_usage
     parser_locks: dict[str, asyncio.Lock] = field(default_factory=dict)
@@ -106,8 +106,8 @@ class ApiDependencies:
     loop_lag: LoopLagMonitor = field(default_factory=LoopLagMonitor)
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus
-    back_up_to_nodes: Callable[[], Awaitable[str]] | None = None
-    """Waits until a holder has a backup of the current database, and returns the failure or an empty string."""
+    back_up_to_nodes: Callable[[], Awaitable[None]] | None = None
+    """Waits until a holder has a backup of the current database. Raises `FairleadError` if none gets one."""
     join_findings: JoinFindings = field(default_factory=JoinFindings)
     registry_status: RegistryStatus = field(default_factory=RegistryStatus)
     supervisor: Supervisor = field(default_factory=create_supervisor)
@@ -115,58 +115,4 @@ class ApiDependencies:
     usage_histories: dict[str, UsageHistory] = field(default_factory=dict)
     """The data of the dashboard's charts, by node ID. Only `process.usage_recorder` writes it."""
     tenant_samples: dict[str, dict[str, TenantSample]] = field(default_factory=dict)
-    """The latest samples, by cluster and tenant name. Only `process.tenant_usage_recorder` writes them."""
-
-    @cached_property
-    def volumes(self) -> VolumeManager:
-        """The background worker that runs volume backups, restores and moves."""
-        deps = BackupDependencies(
-            self.store,
-            self.feed,
-            self.clock,
-            self.sessions,
-            self.instructions,
-            self.relays,
-            self.reconciler,
-            supervisor=self.supervisor,
-        )
-        return VolumeManager(deps, self.get_bucket)
-
-    @cached_property
-    def applications(self) -> ApplicationMonitor:
-        """The background worker that keeps a summary of each cluster's sites and workloads."""
-        return ApplicationMonitor(self.store, self.sessions, self.instructions)
-
-    @cached_property
-    def volume_schedules(self) -> ScheduleHistory:
-        """The times at which the clusters' volume backups were enabled."""
-        return ScheduleHistory(self.store, get_volume_schedule)
-
-    @cached_property
-    def holder_images(self) -> HolderImages:
-        """The background worker that keeps the images for a takeover on other nodes."""
-        return HolderImages(self.store, self.clock, self.sessions, self.instructions, self.images)
-
-    @cached_property
-    def pushed_copies(self) -> PushedImageCopies:
-        """The background worker that keeps copies of the pushed images on other nodes."""
-        return PushedImageCopies(
-            self.store, self.clock, self.instructions, self.images, lambda: self.holder_images.holders
-        )
-
-    @cached_property
-    def authorizer(self) -> Authorizer:
-        """The authorizer that the gRPC API and the dashboard share."""
-        return Authorizer(self.store, self.feed, self.clock)
-
-    @cached_property
-    def fleet_trust(self) -> FleetTrustCache:
-        """The fleet CAs that the listeners and the access check trust."""
-        return FleetTrustCache(self.store)
-
-    @cached_property
-    def agent_upgrader(self) -> AgentUpgrader:
-        """The background worker that runs the fleet's agent upgrade."""
-        return AgentUpgrader(
-            self.store, self.feed, self.clock, self.sessions, self.instructions, supervisor=self.supervisor
-        )
+    """The latest samples, by cluster and tenant name. Only `tenants.usage_recorder` writes them."""

@@ -7,7 +7,7 @@ from contextvars import copy_context
 from typing import TypeVar
 
 from fairlead_controller.api.access import get_caller
-from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.core import Core
 from fairlead_controller.model.event import Event
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.util.cancellation import run_shielded
@@ -24,7 +24,7 @@ def record_event(
 
 
 async def commit_change(
-    deps: ApiDependencies,
+    core: Core,
     transaction: Callable[[Repositories], T],
     on_commit: Callable[[T], Awaitable[None]] | None = None,
 ) -> T:
@@ -37,10 +37,16 @@ async def commit_change(
     context = copy_context()
 
     async def commit_and_notify() -> T:
-        result = await deps.store.write(lambda repositories: context.run(transaction, repositories))
-        deps.feed.publish("events")
+        result = await core.store.write(lambda repositories: context.run(transaction, repositories))
+        core.feed.publish("events")
         if on_commit is not None:
             await on_commit(result)
         return result
 
     return await run_shielded(commit_and_notify())
+
+
+async def commit_event(core: Core, kind: str, message: str, cluster: str = "") -> None:
+    """Record the event of a change that is stored outside the database."""
+    at = core.clock.now()
+    await commit_change(core, lambda repositories: record_event(repositories, at, kind, message, cluster))

@@ -10,7 +10,8 @@ from fairlead_controller.backups.policy.schedule import SnapshotPeriod, get_sche
 from fairlead_controller.backups.policy.state import BackupState
 from fairlead_controller.model.backups.snapshot import BackupStatus
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.store.port import Repositories, Revision, Store
+from fairlead_controller.model.revision import Revision
+from fairlead_controller.store.port import Repositories, Store
 
 
 class BackupStatusReader:

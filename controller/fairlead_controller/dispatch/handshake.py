@@ -12,7 +12,8 @@ from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Claim, Node, NodeRecovery
 from fairlead_controller.plan.addresses import get_dns_service_ip
-from fairlead_controller.store.port import AssignmentVersion, Repositories
+from fairlead_controller.store.assignment_version import AssignmentVersion
+from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Denied
 from fairlead_wire.protocol.facts import Facts
 

@@ -31,7 +31,7 @@ from fairlead.agent.v1 import session_pb2 as pb
 from fairlead_controller.dispatch.handshake import HandshakeResult
 from fairlead_controller.dispatch.relay_pipe import AGENT_LOG_HINT
 from fairlead_controller.model.security.fleet_ca import AgentCaReport
-from fairlead_controller.store.port import AssignmentVersion
+from fairlead_controller.store.assignment_version import AssignmentVersion
 from fairlead_controller.wiring.ports import AheadAgent, SessionOver
 from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason, Subject

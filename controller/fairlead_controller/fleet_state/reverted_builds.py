@@ -11,10 +11,11 @@ from itertools import pairwise
 
 from fairlead_controller.model.cluster_state import Cluster, ImagePins
 from fairlead_controller.model.fleet_image import PlatformImages
+from fairlead_controller.model.revision import RevisionSummary
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.desired.image_pins import ImageLookup, is_build_served
 from fairlead_controller.plan.status.spec_changes import DEFAULTS, IMAGES, list_changed_paths
-from fairlead_controller.store.port import Repositories, RevisionSummary, Store
+from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.images.references import normalize_reference
 
 

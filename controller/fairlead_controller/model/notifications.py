@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+SETTINGS_TOPIC = "notification-settings"
+"""The topic of the change feed for `NotificationSettings`."""
 MAX_DESTINATIONS = 10
 MAX_SILENCES = 100
 CONTROLLER_UNREACHABLE = "controller-unreachable"

@@ -7,6 +7,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from itertools import takewhile
 
+RECENT_OPERATIONS = 100
+"""Decisions read this many of a cluster's newest operations, which therefore never expire."""
+ALL_OPERATIONS = 2**31 - 1
+"""A page size that selects every stored operation."""
+
 
 class OperationKind(StrEnum):
     """The type of change that an operation makes to a cluster."""

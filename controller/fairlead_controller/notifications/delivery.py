@@ -19,8 +19,6 @@ from fairlead_wire.protocol.notifications import (
     encode_deliveries,
 )
 
-SETTINGS_TOPIC = "notification-settings"
-"""The topic of the change feed for destinations and silences."""
 START_TIMEOUT_SECONDS = 30.0
 HEARTBEAT_TIMEOUT_SECONDS = 10.0
 _PROGRAM = "from fairlead_controller.notifications.sender import send_file; send_file('-')"

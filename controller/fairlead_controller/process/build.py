@@ -3,23 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
-from fairlead_controller.api.actions.rollback.failed_update import undo_failed_update
+from fairlead_controller.api.authorization import Authorizer
+from fairlead_controller.api.core import Core
 from fairlead_controller.api.dependencies import ApiDependencies, get_agent_image, get_empty_disk_usage
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
+from fairlead_controller.backups.status import ScheduleHistory
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.concurrency.background import create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.server import Dispatch
+from fairlead_controller.image_recovery.holder_images import HolderImages
+from fairlead_controller.image_recovery.pushed_copies import PushedImageCopies
 from fairlead_controller.model.backups.node_backups import NodeBackupStatus
 from fairlead_controller.model.controllers import HighAvailabilityStatus
 from fairlead_controller.model.disk_usage import ControllerDisk
+from fairlead_controller.pki.fleet_trust import FleetTrustCache
+from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.validation.component_options import SchemaLookup
+from fairlead_controller.reconcile.agent_upgrades import AgentUpgrader
+from fairlead_controller.reconcile.applications import ApplicationMonitor
 from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.store.port import Store
+from fairlead_controller.updates.undo import undo_failed_update
+from fairlead_controller.volumes.manager import VolumeManager
 from fairlead_controller.web.site import DashboardSite
 from fairlead_controller.wiring.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_wire.util.supervisor import Supervisor
@@ -68,7 +78,7 @@ def build_subsystems(
     get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None,
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus,
     supervisor: Supervisor | None = None,
-    back_up_to_nodes: Callable[[], Awaitable[str]] | None = None,
+    back_up_to_nodes: Callable[[], Awaitable[None]] | None = None,
 ) -> Subsystems:
     """Create and connect the agent dispatch, the reconciler, the backups, the API dependencies and the dashboard.
 
@@ -87,42 +97,63 @@ def build_subsystems(
         instructions=dispatch.instructions,
         supervisor=supervisor,
     )
-    backups = SnapshotManager(
-        BackupDependencies(
-            store,
-            feed,
-            clock,
-            dispatch.sessions,
-            dispatch.instructions,
-            dispatch.relays,
-            reconciler,
-            storages,
-            supervisor=supervisor,
-        )
-    )
-    deps = ApiDependencies(
-        store,
-        clock,
-        feed,
-        dispatch.sessions,
-        dispatch.observations,
-        dispatch.relays,
-        reconciler,
-        get_agent_image(),
-        dispatch.instructions,
-        dispatch.inspections,
-        images,
-        backups,
-        dispatch.endpoints,
-        option_schemas,
-        read_disk_usage,
+    deps = replace(
+        build_api_dependencies(
+            Core(store, clock, feed), dispatch, reconciler, images, supervisor, storages, get_bucket
+        ),
+        get_option_schema=option_schemas,
+        get_disk_usage=read_disk_usage,
         controller_backups=controller_backups,
         get_availability=get_availability,
         require_lease=require_lease,
-        get_bucket=get_bucket,
         get_node_backups=get_node_backups,
         back_up_to_nodes=back_up_to_nodes,
-        supervisor=supervisor,
     )
     reconciler.on_update_failed(partial(undo_failed_update, deps))
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))
+
+
+def build_api_dependencies(
+    core: Core,
+    dispatch: Dispatch,
+    reconciler: ClusterReconciler,
+    images: FleetImages,
+    supervisor: Supervisor,
+    storages: SnapshotStorages | None = None,
+    get_bucket: Callable[[], Awaitable[FleetBucket | None]] | None = None,
+) -> ApiDependencies:
+    """Create the workers that the API's services share. None of them is started."""
+    store = core.store
+    clock = core.clock
+    feed = core.feed
+    sessions = dispatch.sessions
+    instructions = dispatch.instructions
+    backup_deps = BackupDependencies(
+        store, feed, clock, sessions, instructions, dispatch.relays, reconciler, supervisor=supervisor
+    )
+    holder_images = HolderImages(store, clock, sessions, instructions, images)
+    return ApiDependencies(
+        store=store,
+        clock=clock,
+        feed=feed,
+        sessions=sessions,
+        observations=dispatch.observations,
+        relays=dispatch.relays,
+        reconciler=reconciler,
+        agent_image=get_agent_image(),
+        instructions=instructions,
+        inspections=dispatch.inspections,
+        images=images,
+        backups=SnapshotManager(replace(backup_deps, storages=storages)),
+        endpoints=dispatch.endpoints,
+        authorizer=Authorizer(store, feed, clock),
+        fleet_trust=FleetTrustCache(store),
+        volumes=VolumeManager(backup_deps, get_bucket),
+        volume_schedules=ScheduleHistory(store, get_volume_schedule),
+        applications=ApplicationMonitor(store, sessions, instructions),
+        holder_images=holder_images,
+        pushed_copies=PushedImageCopies(store, clock, instructions, images, lambda: holder_images.holders),
+        agent_upgrader=AgentUpgrader(store, feed, clock, sessions, instructions, supervisor=supervisor),
+        get_bucket=get_bucket,
+        supervisor=supervisor,
+    )

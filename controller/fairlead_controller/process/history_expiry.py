@@ -13,11 +13,19 @@ from itertools import pairwise
 
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.operation import Operation, OperationState, find_last_successful_apply, list_replacements
+from fairlead_controller.model.operation import (
+    ALL_OPERATIONS,
+    RECENT_OPERATIONS,
+    Operation,
+    OperationState,
+    find_last_successful_apply,
+    list_replacements,
+)
 from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.revision import RevisionSummary
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.status.causes import MOVE_BEGUN
-from fairlead_controller.store.port import ALL_OPERATIONS, RECENT_OPERATIONS, Repositories, RevisionSummary
+from fairlead_controller.store.port import Repositories
 
 DAY_SECONDS = 24 * 3600.0
 RETENTION_SECONDS = 90 * DAY_SECONDS

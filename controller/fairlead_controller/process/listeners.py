@@ -16,12 +16,12 @@ from grpc_reflection.v1alpha import reflection
 
 from fairlead.agent.v1.volumes_pb2_grpc import add_VolumeRepositoryServiceServicer_to_server
 from fairlead_controller.api.access import RULES
-from fairlead_controller.api.server import add_api_services, add_invitation_service, build_fleet_interceptors
 from fairlead_controller.dispatch.server import add_enrollment_services, add_fleet_services
 from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.dispatch.volume_repositories import VolumeRepositoryService
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
+from fairlead_controller.process.api_server import add_api_services, add_invitation_service, build_fleet_interceptors
 from fairlead_controller.process.build import Subsystems
 from fairlead_controller.process.leadership.lease import LeaseInterceptor
 from fairlead_controller.wiring.config import format_endpoint

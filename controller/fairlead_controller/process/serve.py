@@ -33,19 +33,16 @@ from fairlead_controller.process.capacity import trim_memory_forever
 from fairlead_controller.process.change_backups import back_up_changes
 from fairlead_controller.process.controller_files import open_controller_files
 from fairlead_controller.process.daily import run_maintenance_forever
+from fairlead_controller.process.features import build_notifier, list_feature_tasks
 from fairlead_controller.process.fleet_registry import build_registry_process
 from fairlead_controller.process.image_tasks import list_image_tasks
 from fairlead_controller.process.leadership.candidate import Candidate, Leadership
 from fairlead_controller.process.leadership.directory import REPORT_INTERVAL_SECONDS
 from fairlead_controller.process.leadership.health import HealthChecks, serve_health
 from fairlead_controller.process.listeners import Listeners, open_listeners
-from fairlead_controller.process.notifications.heartbeats import send_heartbeats_forever
-from fairlead_controller.process.notifications.notifier import Notifier
-from fairlead_controller.process.notifications.patch_check import check_patches_forever
 from fairlead_controller.process.setup import read_fleet_and_ca
 from fairlead_controller.process.takeover.fencing import ControllerFencing
 from fairlead_controller.process.takeover.node_backups import NodeBackups
-from fairlead_controller.process.tenant_usage_recorder import record_tenant_usage_forever
 from fairlead_controller.process.usage_recorder import UsageRecorder
 from fairlead_controller.reconcile.returned_nodes import delete_returned_nodes_forever
 from fairlead_controller.spec.option_schemas import load_option_schemas
@@ -199,7 +196,7 @@ async def _run_leader(
         stack.push_async_callback(listeners.stop)
         usage_recorder = UsageRecorder(subsystems.deps, leadership.shared.path)
         stack.push_async_callback(usage_recorder.save)
-        notifier = Notifier(subsystems.deps, uses_holders)
+        notifier = build_notifier(subsystems.deps, uses_holders)
         stack.push_async_exit(notifier.alarms.announce_stop)
         tasks = BackgroundTasks(leadership.supervisor)
         stack.push_async_callback(tasks.close)
@@ -224,13 +221,11 @@ async def _run_leader(
         tasks.supervise("periodic maintenance", partial(run_maintenance_forever, store, store, clock))
         tasks.supervise("back up after changes", partial(back_up_changes, store, config.data_dir, clock))
         tasks.supervise("back up to S3", s3_backups.run)
-        tasks.supervise("send notifications", notifier.run)
-        tasks.supervise("send heartbeats", partial(send_heartbeats_forever, subsystems.deps))
-        tasks.supervise("check for newer patches", partial(check_patches_forever, subsystems.deps))
+        for name, task in list_feature_tasks(subsystems.deps, notifier):
+            tasks.supervise(name, task)
         for name, task in list_image_tasks(images, subsystems, leadership.has_standbys):
             tasks.supervise(name, task)
         tasks.supervise("record the nodes' resource usage", usage_recorder.run)
-        tasks.supervise("record the usage of tenants", partial(record_tenant_usage_forever, subsystems.deps))
         tasks.supervise("measure the event loop lag", subsystems.deps.loop_lag.run)
         tasks.supervise("release memory", partial(trim_memory_forever, store))
         if leadership.has_standbys:

@@ -29,9 +29,8 @@ from fairlead_controller.model.node import Node
 from fairlead_controller.store import key_binding, migrate
 from fairlead_controller.store.encryption import BackupKey, ValueCipher
 from fairlead_controller.store.errors import StorageFault
-from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.repositories.nodes import SqlNodes
-from fairlead_controller.store.repositories.transaction import SqlRepositories
+from fairlead_controller.store.repositories.transaction import Repositories
 from fairlead_controller.store.sqlite import backup
 from fairlead_controller.store.sqlite.engine import READER_COUNT
 from fairlead_controller.store.sqlite.process_lock import DataDirLock
@@ -181,7 +180,7 @@ class SqlStore(ABC):
     def _run_transaction(self, engine: Engine, work: Callable[[Repositories], T]) -> T:
         """Run `work` in a transaction, and refresh the in-memory nodes after a write."""
         with self._translate_errors(), Session(engine) as session, session.begin():
-            result = work(SqlRepositories(session, self._cipher, self._table_cache))
+            result = work(Repositories(session, self._cipher, self._table_cache))
             if engine is self._engines.read_only or self._lock is None:
                 return result
             nodes = SqlNodes(session, TableCacheView(session, self._table_cache)).get_all_by_id()

@@ -28,6 +28,7 @@ from fairlead_controller.model.activity import ActivityKind
 from fairlead_controller.model.event import EventFilter
 from fairlead_controller.model.usage_history import UsageHistory
 from fairlead_controller.plan.status.checks import ROLLOUT_PAUSED
+from fairlead_controller.tenants.usage_reports import TenantReports
 from fairlead_controller.volumes.coverage import find_schedule_gap
 from fairlead_controller.web.charts import build_charts
 from fairlead_controller.web.containers import render_containers
@@ -122,6 +123,7 @@ class Pages:
     def __init__(self, deps: ApiDependencies) -> None:
         self._deps = deps
         self.collector = FleetStatusCollector(deps)
+        self.tenants = TenantReports(deps.store, deps.images, deps.tenant_samples, deps.applications.get_status)
         self._create_fragments = partial(LiveFragments, deps.feed)
         self._volumes_listed_at: dict[str, float] = {}
         self.get_page: Callable[[PageRequest], Page] = lru_cache(MAX_CACHED_PAGES)(
@@ -318,7 +320,9 @@ class Pages:
     def build_tenants_page(self, view: PageRequest) -> Page:
         """Build the page that lists the tenants, or shows one. Its viewers have the same role and scope."""
         user = Principal("", view.role, view.clusters)
-        render = partial(render_tenants, self._deps, user, view.get_param("name"), view.get_param("month"))
+        render = partial(
+            render_tenants, self._deps, self.tenants, user, view.get_param("name"), view.get_param("month")
+        )
         return Page("TenantService/ListTenants", None, self._create_fragments(render))
 
     def build_events_page(self, view: PageRequest) -> Page:

@@ -154,7 +154,8 @@ class Routes:
         try:
             call = self._build_call_context(request, await self._authenticator.authenticate_scraper(request))
             async with authorize_as_rpc(self._deps, call, "FleetService/GetMetrics"):
-                text = await render_metrics(self._deps, await self._pages.collector.cache.get())
+                survey = await self._pages.collector.cache.get()
+                text = await render_metrics(self._deps, survey, await self._pages.tenants.list_tenants(call.principal))
         except FairleadError as error:
             return PlainTextResponse(str(error), _HTTP_STATUS.get(type(error), 503))
         return Response(text, media_type="text/plain; version=0.0.4")

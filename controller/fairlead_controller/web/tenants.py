@@ -6,10 +6,10 @@ from functools import partial
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead.api.v1 import tenants_pb2 as pb
-from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.api.views import tenants
+from fairlead_controller.api.core import Core
 from fairlead_controller.model.tenant_usage import Month
 from fairlead_controller.store.port import Repositories
+from fairlead_controller.tenants import usage_reports
 from fairlead_controller.web.charts import build_tenant_charts
 from fairlead_controller.web.html import load_macros
 from fairlead_controller.web.live_fragments import Fragments
@@ -19,19 +19,21 @@ from fairlead_wire.security.identity import Principal, TenantScope, parse_tenant
 _MACROS, _OVERVIEW = map(load_macros, ("tenants", "overview"))
 
 
-async def render_tenants(deps: ApiDependencies, user: Principal, name: str, month_text: str) -> Fragments:
+async def render_tenants(
+    core: Core, reports: usage_reports.TenantReports, user: Principal, name: str, month_text: str
+) -> Fragments:
     """Render the tenant with the name CLUSTER/TENANT. Without a name, render a member's tenant, or else the list."""
-    found = await deps.store.read(partial(tenants.read_tenants, user=user))
+    found = await core.store.read(partial(usage_reports.read_tenants, user=user))
     if not name and user.tenant is None:
-        items = [tenants.build_tenant(deps, scope, spec) for scope, spec in found.items()]
+        items = [reports.build_tenant(scope, spec) for scope, spec in found.items()]
         return {"tenants": _MACROS.tenants(items, RESOURCES)}
     scope = parse_tenant_scope(name) if name else user.tenant
     if scope is None or scope not in found:
-        raise tenants.build_missing_error()
-    now = deps.clock.now()
-    month = tenants.parse_month(month_text, now)
-    tenant = tenants.build_tenant(deps, scope, found[scope], with_applications=True)
-    usage = await deps.store.read(partial(_read_usage, user=user, scope=scope, month=month))
+        raise usage_reports.build_missing_error()
+    now = core.clock.now()
+    month = usage_reports.parse_month(month_text, now)
+    tenant = reports.build_tenant(scope, found[scope], with_applications=True)
+    usage = await core.store.read(partial(_read_usage, user=user, scope=scope, month=month))
     summary = tenant.applications
     cluster = clusters_pb2.Cluster(name=tenant.cluster, applications=summary)
     unknown = [cluster] if summary.error else []
@@ -52,7 +54,7 @@ def _read_usage(repositories: Repositories, user: Principal, scope: TenantScope,
     """Return a month's usage of the tenant that has this name now."""
     records = [
         record
-        for record in tenants.read_records(repositories, user, scope.cluster, scope.name)
-        if not record.is_deleted and tenants.list_recorded_days(record, month)
+        for record in usage_reports.read_records(repositories, user, scope.cluster, scope.name)
+        if not record.is_deleted and usage_reports.list_recorded_days(record, month)
     ]
-    return next(iter(tenants.read_usages(repositories, records, month, with_days=True)), None)
+    return next(iter(usage_reports.read_usages(repositories, records, month, with_days=True)), None)

@@ -18,7 +18,7 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from fairlead_wire.errors import Invalid, Unreachable
+from fairlead_wire.errors import FairleadError, Invalid, Unreachable
 from fairlead_wire.images.go_proxy import build_request, escape_path, list_proxies
 from fairlead_wire.images.proxy import ProxySettings, build_proxy_environment, is_bypassed, remove_credentials
 from fairlead_wire.images.versions import KUBERNETES, PROGRAMS, Versions, get_series, is_final_version
@@ -53,7 +53,7 @@ def list_module_versions(module: str) -> list[str]:
     """Return a Go module's final versions without `v`, oldest first. Raises `Unreachable` if no proxy lists them."""
     found, failures = list_versions({module: module})
     if failures:
-        raise Unreachable(failures[module].removesuffix(ADVICE).strip(), ADVICE)
+        raise Unreachable(failures[module].message, ADVICE)
     return found[module]
 
 
@@ -63,7 +63,8 @@ def list_patches(versions: Versions, seconds: float = LISTING_SECONDS) -> PatchL
     found, failures = list_versions({name: get_module(name) for name in versions}, seconds)
     newer = {name: select_newer_patches(versions[name], candidates) for name, candidates in found.items()}
     outdated = {name: patches for name, patches in newer.items() if patches}
-    return PatchListing(outdated, failures, time.monotonic() - started)
+    messages = {name: str(error) for name, error in failures.items()}
+    return PatchListing(outdated, messages, time.monotonic() - started)
 
 
 def get_module(program: str) -> str:
@@ -81,14 +82,15 @@ def select_newer_patches(current: str, candidates: Iterable[str]) -> tuple[str, 
 
 def list_versions(
     modules: Mapping[str, str], seconds: float = LISTING_SECONDS, http_proxy: ProxySettings | None = None
-) -> tuple[dict[str, list[str]], dict[str, str]]:
-    """Return the final versions of several modules and the error messages, both by the keys of `modules`.
+) -> tuple[dict[str, list[str]], dict[str, FairleadError]]:
+    """Return the final versions of several modules and the errors, both by the keys of `modules`.
 
     `http_proxy` replaces the proxy variables of the environment.
     """
     deadline = time.monotonic() + seconds
     lookups = {name: partial(_fetch_versions, module, deadline, http_proxy) for name, module in modules.items()}
-    return run_lookups(lookups, seconds, f"The Go module proxy did not respond within {seconds:g} s. {ADVICE}")
+    timeout_error = Unreachable(f"The Go module proxy did not respond within {seconds:g} s.", ADVICE)
+    return run_lookups(lookups, seconds, timeout_error)
 
 
 def _fetch_versions(module: str, deadline: float, http_proxy: ProxySettings | None) -> list[str]:

@@ -19,20 +19,20 @@ MAX_RETRY_WAIT_SECONDS = 2
 
 
 def run_lookups(
-    lookups: Mapping[str, Callable[[], T]], seconds: float, timeout_message: str
-) -> tuple[dict[str, T], dict[str, str]]:
-    """Return the results and the failures by name. A failure is a lookup's `FairleadError`, or `timeout_message`."""
+    lookups: Mapping[str, Callable[[], T]], seconds: float, timeout_error: FairleadError
+) -> tuple[dict[str, T], dict[str, FairleadError]]:
+    """Return the results and the failures by name. A failure is a lookup's `FairleadError`, or `timeout_error`."""
     futures: dict[str, Future[T]] = {name: Future() for name in lookups}
     for name, lookup in lookups.items():
         threading.Thread(target=_run_lookup, args=(lookup, futures[name]), name=f"lookup-{name}", daemon=True).start()
     finished = wait(futures.values(), seconds).done
     results: dict[str, T] = {}
-    failures: dict[str, str] = {}
+    failures: dict[str, FairleadError] = {}
     for name, future in futures.items():
         if future not in finished:
-            failures[name] = timeout_message
+            failures[name] = timeout_error
         elif isinstance(error := future.exception(), FairleadError):
-            failures[name] = str(error)
+            failures[name] = error
         else:
             results[name] = future.result()
     return results, failures

@@ -11,7 +11,7 @@ from typing import Any
 
 import yaml
 
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_controller.plan.desired.rendering import deep_merge
 from fairlead_testing.lab.cluster import LabCluster, Runs
 from fairlead_testing.lab.workloads import eventually

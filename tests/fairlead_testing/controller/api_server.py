@@ -16,10 +16,10 @@ from grpc_health.v1 import health, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
 from fairlead.agent.v1 import session_pb2
-from fairlead_cli import contexts
-from fairlead_controller.api.server import add_api_services
+from fairlead_cli.local_state import contexts
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.model.node import Node
+from fairlead_controller.process.api_server import add_api_services
 from fairlead_controller.store.port import Repositories
 from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
 from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_server

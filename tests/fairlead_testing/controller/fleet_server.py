@@ -13,12 +13,11 @@ from typing import Any
 import grpc
 
 from fairlead.agent.v1.volumes_pb2_grpc import add_VolumeRepositoryServiceServicer_to_server
-from fairlead_controller.api.actions.rollback.failed_update import undo_failed_update
+from fairlead_controller.api.core import Core
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.interceptor import AccessInterceptor
-from fairlead_controller.api.server import add_invitation_service
-from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.manager import SnapshotManager
+from fairlead_controller.concurrency.background import create_supervisor
 from fairlead_controller.concurrency.feed import ChangeFeed
 from fairlead_controller.dispatch.server import (
     Dispatch,
@@ -37,7 +36,10 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.model.fleet import FleetRecord, TokenRecord
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.validation.component_options import SchemaLookup, get_no_schemas
+from fairlead_controller.process.api_server import add_invitation_service
+from fairlead_controller.process.build import build_api_dependencies
 from fairlead_controller.reconcile.loop import ClusterReconciler
+from fairlead_controller.updates.undo import undo_failed_update
 from fairlead_controller.web.site import DashboardSite
 from fairlead_controller.wiring.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_testing.certificates import FleetCa
@@ -117,41 +119,21 @@ class FleetServer:
         )
 
     @cached_property
-    def backups(self) -> SnapshotManager:
-        dispatch = self.dispatch
-        return SnapshotManager(
-            BackupDependencies(
-                self.store,
-                self.feed,
-                self.clock,
-                dispatch.sessions,
-                dispatch.instructions,
-                dispatch.relays,
-                self.reconciler,
-                self.storages,
-            )
-        )
-
-    @cached_property
     def deps(self) -> ApiDependencies:
-        dispatch = self.dispatch
-        return ApiDependencies(
-            self.store,
-            self.clock,
-            self.feed,
-            dispatch.sessions,
-            dispatch.observations,
-            dispatch.relays,
-            self.reconciler,
-            IMAGE,
-            dispatch.instructions,
-            dispatch.inspections,
-            self.fleet_images,
-            self.backups,
-            dispatch.endpoints,
-            self.get_option_schema,
+        core = Core(self.store, self.clock, self.feed)
+        deps = build_api_dependencies(
+            core, self.dispatch, self.reconciler, self.fleet_images, create_supervisor(), self.storages
+        )
+        return replace(
+            deps,
+            agent_image=IMAGE,
+            get_option_schema=self.get_option_schema,
             controller_backups=self.controller_backups,
         )
+
+    @property
+    def backups(self) -> SnapshotManager:
+        return self.deps.backups
 
     @cached_property
     def site(self) -> DashboardSite:

@@ -12,11 +12,10 @@ from psycopg.conninfo import conninfo_to_dict
 from sqlmodel import Session
 
 from fairlead_controller.store import migrate
-from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.postgres.errors import translate_postgres_errors
 from fairlead_controller.store.postgres.url import DatabaseUrl
 from fairlead_controller.store.postgres.writer import Writer
-from fairlead_controller.store.repositories.transaction import SqlRepositories
+from fairlead_controller.store.repositories.transaction import Repositories
 from fairlead_controller.store.tables import Row
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.postgres import TIMEOUT_SECONDS, get_shared_server
@@ -34,7 +33,7 @@ class InlinePostgresStore(MemoryStore):
 
     def now(self, work: Callable[[Repositories], T]) -> T:
         with translate_postgres_errors(), Session(self._writer.engine) as session, session.begin():
-            return work(SqlRepositories(session, self._sealer, self._mirrors))
+            return work(Repositories(session, self._sealer, self._mirrors))
 
     def clone(self) -> MemoryStore:
         copy = MemoryStore(self._sealer)

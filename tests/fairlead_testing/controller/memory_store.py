@@ -18,8 +18,7 @@ from sqlmodel import Session
 
 from fairlead_controller.model.node import Node
 from fairlead_controller.store.encryption import KEY_BYTES, ValueCipher
-from fairlead_controller.store.port import Repositories
-from fairlead_controller.store.repositories.transaction import SqlRepositories
+from fairlead_controller.store.repositories.transaction import Repositories
 from fairlead_controller.store.sqlite.engine import create_memory_engine
 from fairlead_controller.store.sqlite.errors import translate_database_errors
 from fairlead_controller.store.table_cache import TableCache
@@ -95,7 +94,7 @@ class MemoryStore:
     def now(self, work: Callable[[Repositories], T]) -> T:
         """Run a write transaction synchronously, for test setup."""
         with self._lock, translate_database_errors("memory"), Session(self._engine) as session, session.begin():
-            return work(SqlRepositories(session, self._sealer, self._mirrors))
+            return work(Repositories(session, self._sealer, self._mirrors))
 
     def clear_cache(self) -> None:
         """Discard the cached tables, as a restart does."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.model.backups.volumes import Volume, VolumeBackup, VolumeRepository
 from fairlead_controller.model.volume_usage import VolumeDirectory
 from fairlead_controller.volumes.catalog import VolumeCatalog

@@ -13,7 +13,7 @@ from fairlead_cli.bundle import create
 from fairlead_cli.bundle.contents import assemble_bundle
 from fairlead_cli.bundle.kubernetes_release import STANDARD_IMAGES
 from fairlead_cli.bundle.licenses.parts import LicenseScanner
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images import small_bundle
 from fairlead_testing.sso.mock_issuer import write_loopback_certificate
 

@@ -10,7 +10,7 @@ from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.lab.images.image_source import AGENT_IMAGES, HOST_IMAGES
 from fairlead_cli.lab.images.selection import select_images
 from fairlead_cli.lab.names import AddonSet
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 
 def list_compiled_programs(variant: BuildVariant, recipe_names: Iterable[str]) -> set[str]:

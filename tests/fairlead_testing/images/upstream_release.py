@@ -23,7 +23,7 @@ from fairlead_cli.builder.recipe import Download
 from fairlead_cli.builder.upstream.download import ARCHIVE_SUFFIXES
 from fairlead_cli.images import archive
 from fairlead_cli.images.blob_reader import open_blob
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images.upstream_server import UpstreamServer, read_blob, run_upstream_server
 from fairlead_wire.images.versions import VERSIONS_FILE
 

@@ -18,13 +18,13 @@ from typing import Any
 import yaml
 
 from fairlead_cli.bringup.processes import CommandResult, wait_for_result
-from fairlead_cli.child_process import start_process
 from fairlead_cli.lab import install, network, product_cli, servers
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.kubectl import require_kubectl
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.shipped_files import POD
+from fairlead_cli.system.child_process import start_process
+from fairlead_cli.system.shipped_files import POD
 from fairlead_controller.plan.desired.rendering import deep_merge
 from fairlead_testing.lab.kubectl import Kubectl
 from fairlead_testing.lab.workloads import eventually

@@ -12,7 +12,7 @@ import yaml
 
 from fairlead_cli.lab import network
 from fairlead_cli.lab.host import docker
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images.upstream_release import serve_release
 from fairlead_testing.images.upstream_server import PullLimits, forward_into
 from fairlead_testing.lab.imperfect_networks import STAND_IN_HOST, drop_ipv6

@@ -16,7 +16,7 @@ from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.names import AddonSet, Lab, PodRuntime
 from fairlead_cli.lab.spec import prepare_spec
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_testing.lab.cluster import COMPONENTS, LabCluster, get_container_ids
 from fairlead_testing.lab.labs import UP_TIMEOUT_SECONDS, lab_command, run_bare_servers

@@ -19,7 +19,7 @@ from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.lab import down, product_cli, ssh_servers
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.shipped_files import POD, ROOT
+from fairlead_cli.system.shipped_files import POD, ROOT
 from fairlead_testing.lab.server_disks import create_disk, remove_disk
 from fairlead_testing.lab.systemd_servers import create_servers, run_on_server
 

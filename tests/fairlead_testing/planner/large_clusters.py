@@ -10,7 +10,7 @@ import cProfile
 import gc
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import MISSING, dataclass, field, fields, replace
 from functools import partial
 from ipaddress import IPv4Address
 from types import SimpleNamespace
@@ -28,6 +28,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, Clust
 from fairlead_controller.model.fleet_image import ImageInventory
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult
+from fairlead_controller.model.revision import Revision
 from fairlead_controller.model.rolling_operation import WaveNode, WaveStage
 from fairlead_controller.plan import rolling_tables
 from fairlead_controller.plan.desired.assignments import build_desired_assignments
@@ -43,7 +44,6 @@ from fairlead_controller.plan.status.explain import build_explanations
 from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.plan.validation.preflight.indexes import PeerIndex
 from fairlead_controller.reconcile.round import plan_round
-from fairlead_controller.store.port import Revision
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.preflight import HEALTHY_INSPECTION
@@ -192,20 +192,6 @@ def _prepare_status(count: int) -> Work:
     return show_status
 
 
-UNUSED_BY_PREFLIGHT = (
-    "agent_image",
-    "backups",
-    "clock",
-    "endpoints",
-    "feed",
-    "images",
-    "instructions",
-    "observations",
-    "reconciler",
-    "relays",
-)
-
-
 @dataclass
 class FaultyServers:
     """Reports cloned servers behind a firewall and a proxy, which triggers every check that reads other nodes."""
@@ -236,12 +222,12 @@ def prepare_preflight(count: int) -> Callable[[], FaultyServers]:
     nodes = [replace(node, facts=replace(node.facts, machine_id="cloned")) for node in build_nodes(count)]
     members = [(node, NodeRole.WORKER if index else NodeRole.CONTROL_PLANE) for index, node in enumerate(nodes)]
     fleet, cluster = build_fleet(nodes), build_large_cluster(network={"pods": "10.0.0.0/11"})
-    unused = dict.fromkeys(UNUSED_BY_PREFLIGHT)
+    required = {item.name: None for item in fields(ApiDependencies) if item.default is item.default_factory is MISSING}
 
     def check_servers() -> FaultyServers:
         servers, peers = FaultyServers(fleet.nodes_by_id), PeerIndex.from_members(members)
         sessions = SimpleNamespace(get_connected_ids=lambda: fleet.reachable)
-        deps = ApiDependencies(store=MemoryStore(), inspections=servers, sessions=sessions, **unused)
+        deps = ApiDependencies(**required | {"store": MemoryStore(), "inspections": servers, "sessions": sessions})
         targets = [PreflightTarget(node, role, cluster, peers=peers) for node, role in members]
         results = asyncio.run(run_preflight(deps, targets, fleet))
         expected = {"machine-id", "firewall", "proxy", "address-ranges"}

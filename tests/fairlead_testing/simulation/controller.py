@@ -6,11 +6,11 @@ import asyncio
 from dataclasses import dataclass, field
 from random import Random
 
-from fairlead_controller.api.server import add_api_services, build_fleet_interceptors
 from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.dispatch.server import add_fleet_services
 from fairlead_controller.dispatch.snapshot_transfer import add_snapshot_transfer_service
 from fairlead_controller.plan.validation.component_options import get_no_schemas
+from fairlead_controller.process.api_server import add_api_services, build_fleet_interceptors
 from fairlead_controller.process.build import Subsystems, build_subsystems
 from fairlead_controller.wiring.ports import Clock, SnapshotStorages
 from fairlead_testing.agent.harness import EPOCH

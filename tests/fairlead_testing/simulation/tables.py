@@ -18,9 +18,9 @@ from fairlead_controller.model.node import Claim, ForgottenNode, Node
 from fairlead_controller.model.notifications import NotificationSettings
 from fairlead_controller.model.operation import Operation, OperationState
 from fairlead_controller.model.registry import FleetProxy, UpstreamRegistry
+from fairlead_controller.model.revision import Revision, RevisionSummary
 from fairlead_controller.model.user import User
-from fairlead_controller.store import port
-from fairlead_controller.store.port import AssignmentVersion, Revision
+from fairlead_controller.store.assignment_version import AssignmentVersion
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.assignment import Assignment, Observation, ObservationReason, Subject
 from fairlead_wire.security.audit_chain import AuditLine
@@ -227,9 +227,9 @@ class TableClusters:
         cluster = self.tables.clusters.get(name)
         return self.tables.revisions.get((name, number or cluster.revision)) if cluster else None
 
-    def list_revisions(self, name: str) -> list[port.RevisionSummary]:
+    def list_revisions(self, name: str) -> list[RevisionSummary]:
         return [
-            port.RevisionSummary(number, self.tables.revisions[cluster, number].accepted_at, spec.spec.kubernetes)
+            RevisionSummary(number, self.tables.revisions[cluster, number].accepted_at, spec.spec.kubernetes)
             for (cluster, number), spec in sorted(self.tables.specs.items(), reverse=True)
             if cluster == name and (cluster, number) in self.tables.revisions
         ]
@@ -589,18 +589,18 @@ class TableRepositories:
     """All repositories over one set of tables."""
 
     def __init__(self, tables: Tables) -> None:
-        self.fleets: port.FleetRepository = TableFleets(tables)
-        self.cas: port.CaRepository = TableCas(tables)
-        self.nodes: port.NodeRepository = TableNodes(tables)
-        self.tokens: port.TokenRepository = EmptyTokens()
-        self.clusters: port.ClusterRepository = TableClusters(tables)
-        self.claims: port.ClaimRepository = TableClaims(tables)
-        self.assignments: port.AssignmentRepository = TableAssignments(tables)
-        self.observations: port.ObservationRepository = TableObservations(tables)
-        self.operations: port.OperationRepository = TableOperations(tables)
-        self.moves: port.MoveRepository = TableMoves(tables)
-        self.events: port.EventRepository = TableEvents(tables)
-        self.registries: port.RegistryRepository = EmptyRegistries()
+        self.fleets = TableFleets(tables)
+        self.cas = TableCas(tables)
+        self.nodes = TableNodes(tables)
+        self.tokens = EmptyTokens()
+        self.clusters = TableClusters(tables)
+        self.claims = TableClaims(tables)
+        self.assignments = TableAssignments(tables)
+        self.observations = TableObservations(tables)
+        self.operations = TableOperations(tables)
+        self.moves = TableMoves(tables)
+        self.events = TableEvents(tables)
+        self.registries = EmptyRegistries()
         self.users, self.audit = TableUsers(tables), TableAudit(tables)
         self.snapshots, self.s3_settings = TableSnapshots(tables), EmptyS3Settings()
         self.volume_operations = TableVolumeOperations(tables)

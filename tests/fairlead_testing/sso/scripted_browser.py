@@ -62,5 +62,5 @@ def replace_cli_browser(monkeypatch: pytest.MonkeyPatch, visit: Callable[[str], 
             yield
         visited.result()
 
-    monkeypatch.setattr("fairlead_cli.browser.open_secret_link", open_link)
+    monkeypatch.setattr("fairlead_cli.system.browser.open_secret_link", open_link)
     monkeypatch.setenv("BROWSER", "true")

@@ -8,8 +8,8 @@ import grpc
 import pytest
 
 from fairlead.api.v1 import fleet_pb2
-from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.actions import autoscaled_nodes, node_impact
 from fairlead_controller.api.actions.autoscaled_nodes import AutoscaledNodes
 from fairlead_controller.model.labels import AUTOSCALED_LABEL

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.services import tokens
 from fairlead_controller.api.views.messages import build_token_message
 from fairlead_testing.certificates import FleetCa

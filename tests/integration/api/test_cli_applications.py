@@ -11,8 +11,8 @@ import pytest
 
 from fairlead.api.v1.events_pb2 import ExplainRequest
 from fairlead.client.connection import CALL_SECONDS
-from fairlead_cli import contexts
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.views import application_explanations
 from fairlead_controller.api.views.applications import MAX_HIDDEN_FAILURES
 from fairlead_controller.plan.status.application_concerns import MAX_READ_FAILURES, MAX_WARNINGS, OVERFLOW_SUBJECT

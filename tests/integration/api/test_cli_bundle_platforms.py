@@ -35,7 +35,7 @@ def test_changed_component_image_points_to_plan(
     async def list_clusters(_: object) -> list[Cluster]:
         return [Cluster(name="clusters/prod")]
 
-    monkeypatch.setattr("fairlead_cli.lookup.list_clusters", list_clusters)
+    monkeypatch.setattr("fairlead_cli.connection.lookup.list_clusters", list_clusters)
     file = small_bundle.write_images(
         [small_bundle.build_image(tmp_path, "etcd", small_bundle.BASE)], tmp_path / "b.tar"
     )

@@ -16,8 +16,9 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from fairlead_cli import contexts, credential_plugin
+from fairlead_cli.kubeconfigs import credential_plugin
 from fairlead_cli.lab import product_cli
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.actions import planning
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.security.keys import KeyName, KeyStep
@@ -327,7 +328,7 @@ def test_cache_hit_imports_no_large_library_and_parallel_misses_succeed(beside, 
     hit = subprocess.run(command, check=True, timeout=60, **options)
     assert json.loads(hit.stdout)["kind"] == "ExecCredential"
     imported = {line.rpartition("|")[2].strip() for line in hit.stderr.splitlines()}
-    assert "fairlead_cli.credential_cache" in imported
+    assert "fairlead_cli.kubeconfigs.credential_cache" in imported
     assert not imported & {"typer", "grpc", "cryptography", "yaml", "asyncio", "google.protobuf"}
 
     [cache_file] = (beside.folder / "kube" / "cache").iterdir()

@@ -16,7 +16,7 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.store.repositories import clusters as cluster_repository
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import SPEC, Run

@@ -13,8 +13,8 @@ import yaml
 
 from fairlead import Client
 from fairlead.client.lifetime import lifetime
-from fairlead_cli import contexts
-from fairlead_cli.credential_cache import replay_entry
+from fairlead_cli.kubeconfigs.credential_cache import replay_entry
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.access import RULES, ClusterScope
 from fairlead_controller.api.views import shared_cache
 from fairlead_testing.controller.cli_runner import SPEC

@@ -13,7 +13,7 @@ from fairlead.api.v1 import docker_pb2
 from fairlead_agent.docker_calls.call import SIZE_TIMEOUT_SECONDS
 from fairlead_agent.docker_calls.lifecycle import COMMIT_TIMEOUT_SECONDS, START_TIMEOUT_SECONDS
 from fairlead_agent.runtime.user_port import DEFAULT_TIMEOUT_SECONDS
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_testing.controller.api_server import ThreadedServer, add_ready_node
 from fairlead_testing.controller.cli_runner import CliResult, Run
 from fairlead_testing.docker_cli.scripted_agent import ScriptedCall, add_docker_agent

@@ -9,10 +9,10 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_cli import contexts
-from fairlead_cli.emergency_kubeconfig import record_refusal
-from fairlead_cli.kubeconfig_file import build_kubeconfig
-from fairlead_cli.recovery_files import get_kubeconfig_path
+from fairlead_cli.kubeconfigs.emergency_kubeconfig import record_refusal
+from fairlead_cli.kubeconfigs.kubeconfig_file import build_kubeconfig
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.recovery_files import get_kubeconfig_path
 from fairlead_testing.agent.http_server import DirectoryCa, StubHttpServer
 from fairlead_testing.applications.api import COLLECTIONS, FakeKubernetes
 from fairlead_testing.applications.objects import HOST, build_node, build_site

@@ -10,10 +10,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli import contexts
 from fairlead_cli.install import nodes
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.refill import wait_for_refill
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.actions.prune_images import prune_expired_images
 from fairlead_controller.image_recovery.holder_images import AGENT_IMAGE, CONTROLLER_IMAGE, list_spare_images
 from fairlead_controller.images import fleet_images

@@ -9,8 +9,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.local_state import contexts
 from fairlead_controller.model.preflight import Finding, Severity
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images.bundle_site import write_release_bundle

@@ -9,7 +9,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.bundle_source import open_bundle_option
@@ -17,7 +16,8 @@ from fairlead_cli.install.checks import GIB
 from fairlead_cli.install.image_needs import add_other_release_steps
 from fairlead_cli.install.images import ImageSupply, choose_images
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.recovery_files import get_recovery_directory
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.recovery_files import get_recovery_directory
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images import small_bundle
 from fairlead_testing.images.bundle_site import write_release_bundle

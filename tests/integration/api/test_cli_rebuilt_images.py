@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.local_state import contexts
 from fairlead_controller.plan import catalog
 from fairlead_controller.reconcile.pinned_images import list_pinned_images
 from fairlead_testing.controller.api_server import ThreadedServer, run_threaded_server

@@ -11,9 +11,10 @@ from unittest.mock import Mock
 import pytest
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli import api_server_probe, contexts, emergency_kubeconfig
 from fairlead_cli.commands import recovery
-from fairlead_cli.kubeconfig_file import build_kubeconfig
+from fairlead_cli.kubeconfigs import api_server_probe, emergency_kubeconfig
+from fairlead_cli.kubeconfigs.kubeconfig_file import build_kubeconfig
+from fairlead_cli.local_state import contexts
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy
 from fairlead_testing.controller.restore_agent import SNAPSHOT
 from fairlead_testing.controller.tenant_world import TenantWorld

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli import contexts
 from fairlead_cli.commands.rehearse import UPGRADE_CHECKS
 from fairlead_cli.install import added_images
-from fairlead_cli.supply_route import SupplyRoute, store_route
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.image_origin import SupplyRoute, store_route
 from fairlead_controller.plan.validation.upgrade.names import SKIPPABLE_CHECKS
 from fairlead_testing.controller.api_server import ThreadedServer, open_user_channel, run_responsive_agent
 from fairlead_testing.controller.cli_runner import Run

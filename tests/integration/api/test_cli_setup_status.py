@@ -11,9 +11,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from fairlead_cli import contexts
-from fairlead_cli.recovery_files import get_recovery_directory
-from fairlead_cli.setup_tasks import SetupTask, store_tasks
+from fairlead_cli.install.remaining_tasks import SetupTask, store_tasks
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.recovery_files import get_recovery_directory
 from fairlead_controller.model.backups import volumes as model
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy

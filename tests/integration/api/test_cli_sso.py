@@ -15,7 +15,7 @@ import pytest
 
 from fairlead import Client
 from fairlead.api.v1 import sso_pb2, sso_pb2_grpc
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api import member_limits
 from fairlead_controller.api.actions.sso import logins
 from fairlead_controller.store.tables import SsoSettingsRow

@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from fairlead.api.v1.nodes_pb2 import Node
-from fairlead_cli import contexts
 from fairlead_cli.install.access import probe_membership
+from fairlead_cli.local_state import contexts
 from fairlead_testing.install_servers import build_server
 
 

@@ -12,14 +12,14 @@ from unittest.mock import Mock
 import pytest
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.bundle.upload import import_images
 from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.images import ImageSupply
-from fairlead_cli.supply_route import SupplyRoute, read_route, store_route
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.image_origin import SupplyRoute, read_route, store_route
 from fairlead_cli.update.debian import DebianUpdates
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images import small_bundle

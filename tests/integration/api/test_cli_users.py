@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from fairlead_cli import contexts
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.lab import product_cli
+from fairlead_cli.local_state import contexts
 from fairlead_testing.docker_cli.scripted_agent import add_docker_agent
 from fairlead_testing.docker_cli.scripted_responses import build_endless_log_handler
 from fairlead_testing.docker_cli.terminal import run_in_terminal

@@ -20,7 +20,7 @@ from fairlead import Client
 from fairlead.api.v1 import people_pb2
 from fairlead.client import contexts, renewal
 from fairlead.client.lifetime import lifetime
-from fairlead_cli.client import run_with_client
+from fairlead_cli.connection.client import run_with_client
 from fairlead_controller.pki.fleet_ca import issue_chain, issue_user_certificate, reissue_client_certificate
 from fairlead_controller.pki.signing import CertificateProfile
 from fairlead_testing.controller.api_server import ThreadedServer
@@ -144,7 +144,7 @@ def test_refused_renewal_is_retried_once_an_hour(beside: ThreadedServer, fairlea
     def refuse(*_):
         raise Refused("Not now.", "Later.")
 
-    monkeypatch.setattr("fairlead_controller.api.services.users.certify_user", refuse)
+    monkeypatch.setattr("fairlead_controller.users.service.certify_user", refuse)
     file = install_aged_certificate(beside, 11)
     assert can_run_command(fairlead)
     assert can_run_command(fairlead)

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 from playwright.async_api import expect
 
-from fairlead_cli import contexts
-from fairlead_cli.client import connect
+from fairlead_cli.connection.client import connect
+from fairlead_cli.local_state import contexts
 from fairlead_cli.top.fleet import TopApp
 from fairlead_controller.model.event import Event
 from fairlead_testing.controller.api_server import ThreadedServer, run_responsive_agent

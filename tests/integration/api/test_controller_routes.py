@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from fairlead.api.v1 import fleet_pb2
-from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess, Route
+from fairlead_cli.local_state import contexts
 from fairlead_testing.install_servers import build_server
 from fairlead_wire.util.hosts import split_address
 

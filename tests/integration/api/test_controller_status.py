@@ -12,7 +12,7 @@ import yaml
 from playwright.async_api import expect
 
 from fairlead.api.v1 import fleet_pb2
-from fairlead_cli.shipped_files import MONITORING
+from fairlead_cli.system.shipped_files import MONITORING
 from fairlead_controller.model.controllers import ControllerRecord, ControllerRole, HighAvailabilityStatus
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.api_server import open_user_channel

@@ -10,7 +10,7 @@ import pytest
 
 from fairlead import Client
 from fairlead.api.v1 import web_pb2
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.views import shared_cache
 from fairlead_controller.model.registry import UpstreamRegistry
 from fairlead_controller.model.security.credentials import DAY_SECONDS, choose_warning_seconds

@@ -11,7 +11,7 @@ import pytest
 from playwright.async_api import expect
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.model.phased_operation import PhasedOperation, RestoreSettings

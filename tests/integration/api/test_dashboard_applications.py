@@ -17,7 +17,7 @@ from playwright.async_api import expect
 from fairlead.agent.v1 import session_pb2
 from fairlead.api.v1 import applications_pb2 as pb
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.actions import live_objects
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.model.usage_history import UsageHistory, UsageSample

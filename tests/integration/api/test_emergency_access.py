@@ -16,10 +16,17 @@ import pytest
 
 from fairlead.client.failures import NoController
 from fairlead.client.lifetime import lifetime
-from fairlead_cli import contexts, credential_cache, credential_plugin, emergency_kubeconfig
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess
-from fairlead_cli.kubeconfig_file import build_kubeconfig, get_default_path, get_servers, keep_routes, read_kubeconfig
+from fairlead_cli.kubeconfigs import credential_cache, credential_plugin, emergency_kubeconfig
+from fairlead_cli.kubeconfigs.kubeconfig_file import (
+    build_kubeconfig,
+    get_default_path,
+    get_servers,
+    keep_routes,
+    read_kubeconfig,
+)
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.actions import kubeconfigs
 from fairlead_controller.model.security.keys import KeyName, KeyStep
 from fairlead_controller.pki.cluster import issue_kubeconfig_certificate

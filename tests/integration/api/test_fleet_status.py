@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from fairlead.api.v1 import clusters_pb2, fleet_pb2, nodes_pb2, operations_pb2
-from fairlead_cli.shipped_files import MONITORING
+from fairlead_cli.system.shipped_files import MONITORING
 from fairlead_testing.controller.api_server import add_ready_node, run_responsive_agent
 from fairlead_testing.controller.cluster_client import CHANGED_SPEC, RUNNING, AdminClient
 from fairlead_testing.controller.fake_agent import report_failed_checks

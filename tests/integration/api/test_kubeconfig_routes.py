@@ -11,12 +11,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from fairlead_cli import contexts, kubeconfig_routes
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.plans import Plan
-from fairlead_cli.kubeconfig_file import get_default_path, get_servers, read_kubeconfig
-from fairlead_cli.kubeconfig_issuing import write_kubeconfig
+from fairlead_cli.kubeconfigs import routes as kubeconfig_routes
+from fairlead_cli.kubeconfigs.issuing import write_kubeconfig
+from fairlead_cli.kubeconfigs.kubeconfig_file import get_default_path, get_servers, read_kubeconfig
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.actions import kubeconfigs
 from fairlead_controller.pki.cluster import issue_kubeconfig_certificate
 from fairlead_controller.pki.signing import CertificateProfile

@@ -19,17 +19,17 @@ from pydantic import TypeAdapter
 
 from fairlead.api.v1 import images_pb2 as pb
 from fairlead.api.v1 import images_pb2_grpc
-from fairlead_cli import contexts
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.private_layers import mark_layers_private
-from fairlead_controller.api.actions import tenant_images
+from fairlead_cli.local_state import contexts
 from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.fleet_image import PlatformImages
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, DISCARDING, HALTED, PhasedOperation
-from fairlead_controller.model.tenant_images import select_recent_tags
+from fairlead_controller.tenants import image_registry as tenant_images
+from fairlead_controller.tenants.decisions.image_quota import select_recent_tags
 from fairlead_testing.controller.api_server import ThreadedServer, open_user_channel
 from fairlead_testing.controller.cli_runner import SPEC, Run
 from fairlead_testing.controller.fake_agent import FakeAgent
@@ -126,7 +126,7 @@ def build_workload(namespace: str, image: str) -> dict[str, Any]:
 
 @pytest.fixture
 def no_minimum_age(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fairlead_controller.model.tenant_images.MIN_AGE_SECONDS", 0)
+    monkeypatch.setattr("fairlead_controller.tenants.decisions.image_quota.MIN_AGE_SECONDS", 0)
 
 
 def fill_quota(shop: Member) -> None:
@@ -534,7 +534,7 @@ def test_nothing_is_deleted_if_workloads_cannot_be_read(beside: ThreadedServer, 
 
 @pytest.mark.usefixtures("no_minimum_age")
 def test_number_of_images_is_limited(shop: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fairlead_controller.model.tenant_images.MAX_IMAGES", 2)
+    monkeypatch.setattr("fairlead_controller.tenants.decisions.image_quota.MAX_IMAGES", 2)
     assert [shop.push(f"{SHOP}web:{tag}", build_version(1)) for tag in "abc"] == [[], [], [f"{SHOP}web:a"]]
 
 

@@ -8,9 +8,9 @@ import typer
 
 from fairlead_cli.update.daily_check import set_daily_check
 from fairlead_controller.model.registry import FleetProxy
-from fairlead_controller.plan.status.patch_check import list_cluster_versions
+from fairlead_controller.plan.desired.spec_images import list_cluster_versions
 from fairlead_controller.process.drill import detach_database
-from fairlead_controller.process.notifications import patch_check
+from fairlead_controller.updates import patch_check
 from fairlead_testing.images.module_proxy import publish_versions, use_module_proxy
 from fairlead_testing.images.upstream_server import run_upstream_server
 from fairlead_wire.images.proxy import ProxySettings

@@ -38,6 +38,7 @@ from fairlead_testing.controller.lab_cluster import build_lab_spec
 from fairlead_testing.images.fake_seed import FakeSeed
 from fairlead_testing.images.fleet_images import SmallImage, build_small_image, upload_image
 from fairlead_testing.planner.concerns import list_fleet_concerns
+from fairlead_wire.errors import Unreachable
 from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
 from fairlead_wire.images.platforms import AMD64
 from fairlead_wire.protocol.facts import Capability, Facts
@@ -338,12 +339,11 @@ async def test_push_right_after_the_start_of_the_controller_is_copied(fleet: Fle
 
 
 async def test_copies_do_not_count_unless_a_backup_lists_the_image(fleet: Fleet) -> None:
-    async def fail_backup() -> str:
+    async def fail_backup() -> None:
         assert SHOP in await fleet.server.store.read(lambda repositories: repositories.image_records.all())
-        return "The disk is full."
+        raise Unreachable("The disk is full.")
 
     deps = replace(fleet.server.deps, back_up_to_nodes=fail_backup)
-    deps.holder_images.holders = fleet.server.deps.holder_images.holders
     await upload_image(fleet.server.images, SHOP, FIRST)
     result = await verify_image(deps, SHOP)
     assert ([failure.node for failure in result.failed_copies], list(result.copy_nodes)) == (HOLDERS, [])

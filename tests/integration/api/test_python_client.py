@@ -20,7 +20,7 @@ import pytest
 from fairlead import AsyncClient, Client, NoController, Overdue, Refused, read_source
 from fairlead.api.v1 import docker_pb2, nodes_pb2
 from fairlead.client import connection
-from fairlead_cli import request_id
+from fairlead_cli.connection import request_id
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.process import ControllerProcess, wait_until

@@ -18,7 +18,7 @@ import pytest
 
 from fairlead.api.v1 import images_pb2
 from fairlead_cli.builder.upstream.locations import locate_security_archive
-from fairlead_cli.client import Client, run_with_client
+from fairlead_cli.connection.client import Client, run_with_client
 from fairlead_cli.images import archive
 from fairlead_cli.update import debian
 from fairlead_cli.update.debian import DebianUpdates

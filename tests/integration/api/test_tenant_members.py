@@ -6,10 +6,10 @@ import pytest
 from cryptography import x509
 
 from fairlead.api.v1 import kubeconfigs_pb2, people_pb2
-from fairlead_cli import contexts
 from fairlead_cli.install.access import FleetAccess
-from fairlead_controller.api.services import users
+from fairlead_cli.local_state import contexts
 from fairlead_controller.model.security.sso import GroupMapping, SsoSettings
+from fairlead_controller.tenants import members
 from fairlead_wire.errors import Exists, FairleadError
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import build_csr, generate_key
@@ -123,7 +123,7 @@ def test_new_tenants_admin_does_not_see_or_pay_for_the_previous_members(beside, 
     assert list_people("test")["carol@shop.lab"].state == "revoked"
     assert get_refusal(revoke, "erin", "carol").reason == Reason.PERSON_NOT_FOUND
 
-    monkeypatch.setattr(users, "MAX_MEMBERS", 2)
+    monkeypatch.setattr(members, "MAX_MEMBERS", 2)
     invitation = invite("erin", "alice", "tenant-read-only")
     reused = list_people("erin")["alice@shop.lab"]
     assert (reused.HasField("last_seen_time"), reused.HasField("revoke_time")) == (False, False)

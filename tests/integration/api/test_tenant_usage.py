@@ -15,14 +15,14 @@ import pytest
 import typer
 
 from fairlead.api.v1 import tenants_pb2
-from fairlead_cli import contexts
 from fairlead_cli.commands import status
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.tenants import format_usage_csv, list_usage_records
 from fairlead_controller.api import member_limits
 from fairlead_controller.api.services.sso import DASHBOARD_CALLBACK_PATH
 from fairlead_controller.model.tenant_usage import DAY_SECONDS, Month
 from fairlead_controller.model.user import SessionKind
-from fairlead_controller.process.tenant_usage_recorder import record_tenant_usage
+from fairlead_controller.process.features import build_usage_recorder
 from fairlead_controller.web.pages import MEMBER_PAGE, Pages
 from fairlead_controller.web.routes import Routes
 from fairlead_controller.web.sign_in import SessionAuthenticator
@@ -83,7 +83,7 @@ class Lab:
         deps = self.beside.server.deps
         for minute in minutes:
             clock = replace(deps.clock, now=lambda minute=minute: self.start + minute * 60.0)
-            self.beside.do(record_tenant_usage(replace(deps, clock=clock)))
+            self.beside.do(build_usage_recorder(replace(deps, clock=clock)).record_usage())
 
     def deploy(self, *changes):
         self.kubernetes.objects = build_site(*changes)

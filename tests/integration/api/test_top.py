@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_cli import contexts
-from fairlead_cli.client import connect
+from fairlead_cli.connection.client import connect
 from fairlead_cli.lab import product_cli
+from fairlead_cli.local_state import contexts
 from fairlead_cli.top.fleet import TopApp
 from fairlead_testing.controller.top_screen import wait_for_screen
 from fairlead_testing.docker_cli.scripted_agent import add_docker_agent, add_offline_node

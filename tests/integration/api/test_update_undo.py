@@ -13,13 +13,13 @@ import pytest
 from fairlead.api.v1 import clusters_pb2, fleet_pb2, operations_pb2, rollbacks_pb2
 from fairlead.api.v1.clusters_pb2_grpc import ClusterServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
-from fairlead_controller.api.actions.rollback import failed_update
 from fairlead_controller.api.actions.used_images import ImageSearch, UnknownImageUse
 from fairlead_controller.images.durable_files import translate_disk_errors
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.impact.data_loss import DataDeletion
-from fairlead_controller.plan.operations import update_undo
 from fairlead_controller.process.change_backups import read_fingerprint
+from fairlead_controller.updates import undo as failed_update
+from fairlead_controller.updates.decisions import update_undo
 from fairlead_testing.controller.api_server import open_user_channel, run_api_server
 from fairlead_testing.controller.cluster_client import CHANGED_SPEC, SUCCEEDED, SUPERSEDED, AdminClient
 from fairlead_testing.controller.fake_agent import report_all_healthy

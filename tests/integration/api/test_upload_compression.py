@@ -6,12 +6,12 @@ from itertools import count
 import grpc
 import pytest
 
-from fairlead_cli import contexts
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.bundle.upload import import_images
-from fairlead_cli.client import Client, connect
+from fairlead_cli.connection.client import Client, connect
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.images.upload import MIN_SAMPLE_BYTES
+from fairlead_cli.local_state import contexts
 from fairlead_testing.images import small_bundle
 
 

@@ -18,7 +18,7 @@ from fairlead.api.v1.audit_pb2_grpc import AuditServiceStub
 from fairlead.api.v1.events_pb2_grpc import EventServiceStub
 from fairlead.api.v1.fleet_pb2_grpc import FleetServiceStub
 from fairlead.api.v1.nodes_pb2_grpc import TokenServiceStub
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_cli.main import main
 from fairlead_controller.store.key_sources import KEY_FILE
 from fairlead_testing.controller.agent_swarm import connect_swarm, until_all

@@ -14,7 +14,7 @@ import pytest
 from fairlead.api.v1 import fleet_pb2, fleet_pb2_grpc
 from fairlead.client.contexts import Context
 from fairlead.client.failures import NoController
-from fairlead_cli.client import connect
+from fairlead_cli.connection.client import connect
 from fairlead_testing.controller.process import ControllerProcess
 
 pytestmark = pytest.mark.slow

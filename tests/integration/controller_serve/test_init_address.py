@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_testing.controller.process import ControllerProcess
 from fairlead_testing.ports import reserve_port
 

@@ -15,10 +15,10 @@ from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.session.controller_alarm import FILE_NAME, ControllerAlarm, is_controller_serving
 from fairlead_controller.image_recovery import holder_images
 from fairlead_controller.model.notifications import NotificationSettings, Tier
+from fairlead_controller.notifications import holders
+from fairlead_controller.notifications.notifier import Notifier
 from fairlead_controller.plan.status import checks
 from fairlead_controller.process import backup_restore
-from fairlead_controller.process.notifications import holders
-from fairlead_controller.process.notifications.notifier import Notifier
 from fairlead_controller.process.takeover import node_backups
 from fairlead_testing.controller import three_servers
 from fairlead_testing.controller.process import PROGRAM

@@ -19,11 +19,11 @@ from typing import Any
 import pytest
 
 from fairlead.api.v1 import images_pb2, images_pb2_grpc, nodes_pb2, nodes_pb2_grpc
-from fairlead_cli import contexts
-from fairlead_cli.client import connect
+from fairlead_cli.connection.client import connect
 from fairlead_cli.images.archive import Blob
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.images.upload import ImageUpload, UploadResult, upload_images
+from fairlead_cli.local_state import contexts
 from fairlead_controller.api.dependencies import get_agent_image
 from fairlead_controller.images.manifests import OCI_MANIFEST_TYPE
 from fairlead_testing.certificates import FleetCa

@@ -19,7 +19,7 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.images.export import ImageExporter
 from fairlead_agent.session.controller_alarm import ControllerAlarm
 from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
-from fairlead_controller.process.notifications.holders import Fleet, HolderAlarms
+from fairlead_controller.notifications.holders import Fleet, HolderAlarms
 from fairlead_controller.process.takeover import restore
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_controller.wiring.ports import Clock
@@ -106,7 +106,8 @@ async def test_new_controller_learns_the_open_incidents_from_the_holder(state, r
     deps.sessions.get_connected_ids = deps.sessions.get_reachable_ids = lambda: {holder.id}
     deps.holder_images = Mock(holders=[holder], choose_missing_holders=AsyncMock(), list_missing_images=list)
     fleet = Fleet({node.id: node for node in nodes}, {}, holder)
-    merged = await HolderAlarms(deps).exchange(restored, settings, fleet, is_planned=False)
+    alarms = HolderAlarms(deps.sessions, deps.instructions, deps.holder_images)
+    merged = await alarms.exchange(restored, settings, fleet, is_planned=False)
 
     assert restored.incidents == ()
     assert [item.url for item in settings.receivers] == [item.url for item in recorded.alarm.destinations]

@@ -96,7 +96,7 @@ async def test_revocation_without_a_backup_warns(servers):
 
 async def test_tenant_deletion_without_a_backup_warns(servers, monkeypatch):
     async def fail(self):
-        return "No holder is connected."
+        raise Unreachable("No holder is connected.")
 
     monkeypatch.setattr(node_backups.NodeBackups, "back_up_now", fail)
     assert NOT_BACKED_UP not in (await apply_tenants(servers, "{shop: {}, blog: {}}")).notes

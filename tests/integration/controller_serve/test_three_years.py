@@ -27,9 +27,9 @@ from fairlead_agent.components.etcd_snapshots import EtcdSnapshots
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.identity import renewer
 from fairlead_agent.session.relay_targets import AllowedTargets
-from fairlead_cli import emergency_kubeconfig
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess
+from fairlead_cli.kubeconfigs import emergency_kubeconfig
 from fairlead_controller.backups import manager
 from fairlead_controller.process import serve
 from fairlead_testing.agent import connected_agent

@@ -14,7 +14,7 @@ from contextlib import closing
 import pytest
 from playwright.async_api import expect
 
-from fairlead_cli import contexts
+from fairlead_cli.local_state import contexts
 from fairlead_cli.main import main
 from fairlead_controller import app
 from fairlead_testing.controller.browser import open_dashboard, run_web_command, wait_until_live

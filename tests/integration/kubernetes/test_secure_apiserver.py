@@ -22,7 +22,7 @@ import yaml
 
 from fairlead_agent.verification import rehearsal_tasks, tasks
 from fairlead_agent.verification.credentials import write_credentials
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.lab.workloads import build_pod, build_service, eventually
 from fairlead_testing.oidc_issuer import OidcIssuer, run_oidc_issuer
 from fairlead_testing.planner.secure_components import build_component

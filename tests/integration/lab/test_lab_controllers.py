@@ -11,12 +11,12 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from fairlead_cli import contexts
 from fairlead_cli.lab import network, product_cli, status
 from fairlead_cli.lab.controller import group, postgres
 from fairlead_cli.lab.controller.failover import Failover, Fault
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
+from fairlead_cli.local_state import contexts
 
 pytestmark = pytest.mark.external
 

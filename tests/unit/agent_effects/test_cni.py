@@ -19,7 +19,7 @@ from fairlead_agent.host.ipv6_addresses import choose_node_address, read_ipv6_ad
 from fairlead_agent.host.linux_host import LinuxHost
 from fairlead_agent.host.mounts import HostMounts
 from fairlead_agent.host.paths import HostPaths
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.cni import CNI_PLUGINS, CONFLIST, PLUGIN_CHECKSUMS

@@ -13,7 +13,7 @@ from fairlead_cli import main
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.images import archive
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images import small_bundle
 from fairlead_wire.images.build_tags import add_build_tag
 

@@ -12,7 +12,7 @@ import pytest
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.install.images import choose_images
 from fairlead_cli.main import main
-from fairlead_cli.shipped_files import ROOT, SPEC
+from fairlead_cli.system.shipped_files import ROOT, SPEC
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_testing.images.bundle_site import serve_bundle, write_release_bundle
 from fairlead_testing.install_servers import DirectoryHost, build_server, write_programs

@@ -17,7 +17,7 @@ from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.bundle import kubernetes_release, selection
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.images import archive
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images import small_bundle
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import AMD64, ARM64, get_architecture

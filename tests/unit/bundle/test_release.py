@@ -9,7 +9,7 @@ from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle import kubernetes_release
 from fairlead_cli.bundle.projects import PROJECTS
 from fairlead_cli.lab.images import image_source as lab
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_controller.plan import catalog
 from fairlead_wire.errors import Invalid
 

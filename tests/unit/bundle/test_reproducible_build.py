@@ -10,7 +10,7 @@ import pytest
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.bundle import create
-from fairlead_cli.shipped_files import RECIPES, ROOT
+from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_testing.images import small_bundle
 
 # The fastest image to build: one C file from a Go module.

@@ -4,10 +4,10 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from fairlead.api.v1 import applications_pb2, backups_pb2, clusters_pb2, nodes_pb2, snapshots_pb2, volumes_pb2
-from fairlead_cli import recovery_choices as choices
-from fairlead_cli.backup_coverage import BackupFacts, Coverage, assess_coverage
 from fairlead_cli.commands.backups import format_settings
-from fairlead_cli.render.backup_coverage import format_coverage
+from fairlead_cli.recovery import choices
+from fairlead_cli.recovery.backup_coverage import BackupFacts, Coverage, assess_coverage
+from fairlead_cli.recovery.backup_table import format_coverage
 from fairlead_cli.render.volumes import format_progress
 
 S3 = backups_pb2.S3Storage(url="s3://b/p", endpoint="https://s3.test", has_private_ca=True, use_proxy=True)

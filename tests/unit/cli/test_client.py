@@ -13,8 +13,8 @@ import pytest
 from grpc.aio import AioRpcError, Metadata
 
 from fairlead.api.v1 import clusters_pb2
-from fairlead_cli.client import Client
-from fairlead_cli.contexts import Context
+from fairlead_cli.connection.client import Client
+from fairlead_cli.local_state.contexts import Context
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.protocol.grpc_status import to_status
 

@@ -12,19 +12,20 @@ import pytest
 import typer
 
 from fairlead.client.source import read_source
-from fairlead_cli import contexts, main
+from fairlead_cli import main
 from fairlead_cli.commands.access.tokens import parse_duration
+from fairlead_cli.connection.port_forward import parse_address
 from fairlead_cli.framework.lazy import LazyCommand
 from fairlead_cli.framework.prompts import run_prompt
-from fairlead_cli.kubeconfig_file import (
+from fairlead_cli.kubeconfigs.kubeconfig_file import (
     Kubeconfig,
     build_kubeconfig,
     get_default_path,
     merge_kubeconfigs,
     read_kubeconfig,
 )
+from fairlead_cli.local_state import contexts
 from fairlead_cli.main import COMMANDS
-from fairlead_cli.port_forward import parse_address
 from fairlead_testing.cli_inventory import collect_inventory
 from fairlead_wire.errors import Invalid
 

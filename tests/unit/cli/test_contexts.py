@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli import contexts
-from fairlead_cli.contexts import Context
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.contexts import Context
 from fairlead_wire.errors import Invalid, Missing
 
 LAB = Context("lab", "127.0.0.1:7071", "f1", "AUTHORITY", "CERTIFICATE", "KEY")

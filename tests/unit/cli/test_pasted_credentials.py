@@ -12,7 +12,7 @@ import pytest
 from fairlead.api.v1 import nodes_pb2
 from fairlead.client import contexts
 from fairlead.client.clients import Client
-from fairlead_cli.contexts import format_program
+from fairlead_cli.local_state.contexts import format_program
 from fairlead_cli.main import main
 from fairlead_controller import app as controller_app
 from fairlead_controller.api.subjects import describe_subject
@@ -95,7 +95,7 @@ def test_traceback_of_the_python_client_does_not_repeat_the_value(value, monkeyp
 
 
 def test_traceback_of_an_internal_error_does_not_repeat_an_argument(monkeypatch, capsys):
-    monkeypatch.setattr("fairlead_cli.contexts.use", int)
+    monkeypatch.setattr("fairlead_cli.local_state.contexts.use", int)
     assert main(["context", "use", TOKEN]) == 1
     error = capsys.readouterr().err
     assert ("Traceback" in error, "topsecret" in error) == (True, False)

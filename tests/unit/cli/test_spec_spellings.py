@@ -15,14 +15,14 @@ from pydantic.alias_generators import to_snake
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
 from fairlead.client.source import read_source
+from fairlead_cli.connection.lookup import get_config
 from fairlead_cli.framework.free_nodes import _advise
 from fairlead_cli.install.connections import Topology, list_open_ports
 from fairlead_cli.install.https import enable_https
 from fairlead_cli.install.removal import list_volume_directories
 from fairlead_cli.install.spec import read_name_and_kubernetes_release
 from fairlead_cli.install.takeover.next_steps import list_repair_commands
-from fairlead_cli.kubeconfig_routes import list_other_addresses
-from fairlead_cli.lookup import get_config
+from fairlead_cli.kubeconfigs.routes import list_other_addresses
 from fairlead_controller.offline.disk import compute_reserve_bytes
 from fairlead_controller.offline.images import list_spec_images
 from fairlead_controller.offline.specs import parse_spec_text

@@ -7,7 +7,7 @@ import pytest
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.bundle.reader import open_bundle
-from fairlead_cli.supply_route import SupplyRoute
+from fairlead_cli.local_state.image_origin import SupplyRoute
 from fairlead_cli.update import choices, survey
 from fairlead_testing.images.bundle_site import write_release_bundle
 from fairlead_wire.images.versions import get_pinned_versions, get_series

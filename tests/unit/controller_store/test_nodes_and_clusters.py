@@ -8,7 +8,8 @@ import pytest
 from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Claim, Node, NodeRole
-from fairlead_controller.store.port import Repositories, Revision, Store
+from fairlead_controller.model.revision import Revision
+from fairlead_controller.store.port import Repositories, Store
 from fairlead_wire.errors import Exists, Missing, Refused
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.facts import Facts

@@ -9,10 +9,10 @@ import pytest
 import yaml
 
 from fairlead_controller.api.actions.rollback.targets import read_target
-from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.model.operation import RECENT_OPERATIONS, Operation, OperationKind, OperationState
 from fairlead_controller.model.rolling_operation import RollingKind, RollingOperation, UpgradeSettings
 from fairlead_controller.process.history_expiry import RETENTION_SECONDS, expire_cluster_history
-from fairlead_controller.store.port import RECENT_OPERATIONS, Repositories
+from fairlead_controller.store.port import Repositories
 from fairlead_testing.controller.memory_store import MemoryStore
 from fairlead_testing.planner.world import build_spec
 

@@ -9,7 +9,7 @@ import check_vulnerabilities
 from check_vulnerabilities import Finding, find_imported, is_excepted
 
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 
 def test_only_imported_packages_are_findings() -> None:

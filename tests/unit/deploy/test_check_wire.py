@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ import tomllib
 
 import pytest
 
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 SCRIPTS = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
 # Mimics the script that pip generates, with a Ctrl-C while the given module is being looked up.

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -27,7 +27,7 @@ import json, pathlib, sys
 from fairlead_cli.builder import docker_build, python_files
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import compute_tree_digest
-from fairlead_cli.shipped_files import ROOT, find_package_dirs
+from fairlead_cli.system.shipped_files import ROOT, find_package_dirs
 builder, out = ImageBuilder(), pathlib.Path(sys.argv[1])
 python_files.install_project(ROOT, find_package_dirs(), out)
 docker_build.normalize_modes(out)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.builder import recipe
-from fairlead_cli.shipped_files import RECIPES, ROOT
+from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_controller.api.dependencies import get_agent_image
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"]

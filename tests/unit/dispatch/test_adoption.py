@@ -15,7 +15,8 @@ from fairlead_controller.reconcile.adoption import (
     list_differences,
     overlay_reported_assignments,
 )
-from fairlead_controller.store.port import AssignmentVersion, Repositories
+from fairlead_controller.store.assignment_version import AssignmentVersion
+from fairlead_controller.store.port import Repositories
 from fairlead_controller.wiring.ports import AheadAgent
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.controller.memory_store import MemoryStore

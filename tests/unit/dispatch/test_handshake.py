@@ -17,7 +17,7 @@ from fairlead_controller.dispatch.handshake import (
 )
 from fairlead_controller.model.fleet import FleetRecord
 from fairlead_controller.model.node import Claim, Node, NodeRole
-from fairlead_controller.store.port import AssignmentVersion
+from fairlead_controller.store.assignment_version import AssignmentVersion
 from fairlead_controller.wiring.ports import Clock
 from fairlead_testing.controller.lab_cluster import accept_revision, build_lab_spec
 from fairlead_testing.controller.memory_store import MemoryStore, create_deterministic_random

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fairlead.api.v1 import docker_pb2
+from fairlead_cli.connection.node_selection import NodeSelector, build_selector, select_nodes
 from fairlead_cli.docker import listing
 from fairlead_cli.docker.command import split_arguments
 from fairlead_cli.docker.commands import images, ps
@@ -17,7 +18,6 @@ from fairlead_cli.docker.formatting.json_indent import indent_json
 from fairlead_cli.docker.formatting.ports import format_ports
 from fairlead_cli.docker.formatting.references import DisplayReference, split_reference
 from fairlead_cli.docker.formatting.tabwriter import align_columns
-from fairlead_cli.node_selection import NodeSelector, build_selector, select_nodes
 from fairlead_wire.errors import Invalid, Missing
 
 NOW = 1_767_225_600.0

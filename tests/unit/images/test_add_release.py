@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from pin_tools import add_release
 
-from fairlead_cli.builder import add_release
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.pins import read_requirements
@@ -21,7 +21,7 @@ from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.shipped_files import RECIPES, ROOT
+from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_controller.plan import catalog
 from fairlead_wire.errors import Invalid
 

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 
 def run_functions(commands, *arguments, stdin=""):

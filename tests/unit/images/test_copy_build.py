@@ -14,7 +14,7 @@ from fairlead_cli.builder.job import BuildJob
 from fairlead_cli.builder.recipe import Recipe
 from fairlead_cli.images import archive
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images.upstream_server import make_image, read_blob
 
 DOCKERFILE = """# A comment

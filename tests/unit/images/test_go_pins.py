@@ -13,7 +13,7 @@ from fairlead_cli.builder.go import pins as go_pins
 from fairlead_cli.builder.go import toolchain
 from fairlead_cli.builder.kubernetes_releases import KUBERNETES, strip_release_suffix
 from fairlead_cli.builder.recipe import load_recipes
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 CATALOG = load_recipes(ROOT)
 DEFAULT_MODULES = sorted(

@@ -13,7 +13,7 @@ from fairlead_cli.builder.go import build, toolchain
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 TIMEOUT_SECONDS = 900
 

@@ -9,14 +9,14 @@ import time
 from pathlib import Path
 
 import pytest
+from pin_tools import option_schemas
+from pin_tools.option_schemas import parse_feature_gates, parse_flags
 
-from fairlead_cli.builder import option_schemas
-from fairlead_cli.builder.option_schemas import parse_feature_gates, parse_flags
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_controller.plan.catalog import RELEASES, find_newest_images, list_patch_versions
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.validation.component_options import OptionSchema

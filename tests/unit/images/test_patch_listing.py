@@ -92,7 +92,8 @@ def test_credentials_are_sent_but_never_reported(server, monkeypatch):
 def test_a_hanging_lookup_is_abandoned():
     release = threading.Event()
     try:
-        assert run_lookups({"runc": release.wait}, 0, "Late.") == ({}, {"runc": "Late."})
+        late = Unreachable("Late.")
+        assert run_lookups({"runc": release.wait}, 0, late) == ({}, {"runc": late})
     finally:
         release.set()
 

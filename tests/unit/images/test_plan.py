@@ -9,7 +9,7 @@ from fairlead_cli.builder.plan import plan_builds
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle.kubernetes_release import list_kubernetes_release_recipes
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images.compiled_programs import list_compiled_lab_programs, list_compiled_programs
 from fairlead_wire.images.references import get_repository, normalize_reference
 

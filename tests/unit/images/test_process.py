@@ -64,5 +64,5 @@ def test_environment_and_directory_are_passed_on(tmp_path: Path) -> None:
 
 def test_a_program_that_keeps_printing_outlasts_the_timeout(monkeypatch):
     lines = []
-    monkeypatch.setattr("fairlead_cli.child_process.time", SimpleNamespace(monotonic=lambda: 40.0 * len(lines)))
+    monkeypatch.setattr("fairlead_cli.system.child_process.time", SimpleNamespace(monotonic=lambda: 40.0 * len(lines)))
     assert run_tool(["seq", "5"], timeout=60, advice="", on_line=lines.append).split() == list("12345")

@@ -22,7 +22,7 @@ from fairlead_cli.bundle.kubernetes_release import list_caveats
 from fairlead_cli.bundle.selection import parse_versions
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_testing.images.fake_go import edit_requirements
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.versions import (

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.builder import recipe
-from fairlead_cli.shipped_files import RECIPES, ROOT
+from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_controller.plan.catalog import REGISTRY_IMAGE, RESTIC_IMAGE
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.references import normalize_reference, to_familiar_name

@@ -12,14 +12,14 @@ from typing import Any
 
 import pytest
 import yaml
+from pin_tools import add_release, pin_edits, update_pins
 
-from fairlead_cli.builder import add_release, pin_edits, update_pins
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.go import build, pins, toolchain
 from fairlead_cli.builder.recipe import load_recipes
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.shipped_files import RECIPES, ROOT
+from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_testing.images.fake_go import edit_requirements
 from fairlead_testing.images.upstream_server import UpstreamServer, make_image, run_upstream_server
 from fairlead_wire.errors import Invalid, Unreachable

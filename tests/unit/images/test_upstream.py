@@ -21,7 +21,7 @@ from fairlead_cli.bundle.kubernetes_release import STANDARD_IMAGES
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.errors import ImageError
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 from fairlead_controller.plan.catalog import DEFAULT_VERSION
 from fairlead_testing.images.upstream_server import make_image, run_upstream_server
 from fairlead_wire.errors import Invalid

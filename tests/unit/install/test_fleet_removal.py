@@ -6,9 +6,9 @@ import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, snapshots_pb2
 from fairlead_cli.bringup.processes import StepError
+from fairlead_cli.connection.lookup import list_clusters, list_nodes
 from fairlead_cli.install import removal
 from fairlead_cli.install.access import FleetAccess
-from fairlead_cli.lookup import list_clusters, list_nodes
 from fairlead_testing.install_servers import CONTROLLER, build_server
 from fairlead_testing.planner.spec_text import parse_config
 

@@ -15,14 +15,15 @@ from fairlead_agent.identity.endpoint_book import EndpointBook
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.policy import load_policy
 from fairlead_agent.upgrade.container_settings import copy_settings, find_obstacle
-from fairlead_cli import contexts, credential_cache, credential_fallback, credential_plugin, emergency_kubeconfig
-from fairlead_cli.client import NoController
+from fairlead_cli.connection.client import NoController
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess, list_fleet_contexts
+from fairlead_cli.install.remaining_tasks import read_tasks
 from fairlead_cli.install.spec import read_name_and_kubernetes_release
+from fairlead_cli.kubeconfigs import credential_cache, credential_fallback, credential_plugin, emergency_kubeconfig
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.image_origin import read_route
 from fairlead_cli.main import main
-from fairlead_cli.setup_tasks import read_tasks
-from fairlead_cli.supply_route import read_route
 from fairlead_controller.plan.validation.component_options import get_no_schemas
 from fairlead_controller.spec import source as sources
 from fairlead_testing.install_servers import DirectoryHost, write_programs

@@ -11,7 +11,7 @@ from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.removal import plan_removal
 from fairlead_cli.install.reset import build_reset_archive
-from fairlead_cli.kubeconfig_file import assemble_kubeconfig, merge_kubeconfigs, remove_plugin_entries
+from fairlead_cli.kubeconfigs.kubeconfig_file import assemble_kubeconfig, merge_kubeconfigs, remove_plugin_entries
 from fairlead_testing.install_servers import CONTROLLER, DirectoryHost, build_server, write_programs
 from fairlead_wire.errors import Refused
 

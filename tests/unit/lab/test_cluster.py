@@ -10,13 +10,13 @@ import pytest
 import yaml
 
 from fairlead.api.v1.operations_pb2 import Operation, Step
-from fairlead_cli import shipped_files
 from fairlead_cli.bringup.kubectl import parse_kubernetes_minor, parse_minor_version
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.lab import cluster, walkthrough
 from fairlead_cli.lab.cluster import parse_ready_nodes
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.spec import prepare_spec
+from fairlead_cli.system import shipped_files
 
 UPSTREAM_NGINX_CONFIG = """\
 server {

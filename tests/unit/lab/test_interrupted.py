@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.builder.builder import BuiltImage, ImageBuilder
 from fairlead_cli.images import archive
@@ -21,6 +20,7 @@ from fairlead_cli.lab.controller import process
 from fairlead_cli.lab.images import image_source
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.lab.network import LabAddresses
+from fairlead_cli.local_state import contexts
 from fairlead_wire.errors import FairleadError
 
 LAB = Lab("spare", 1)

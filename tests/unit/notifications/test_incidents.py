@@ -14,15 +14,15 @@ from fairlead_controller.model.notifications import (
     Silence,
     Tier,
 )
-from fairlead_controller.plan.notifications.incidents import (
+from fairlead_controller.notifications.decisions.incidents import (
     adopt_incident,
     list_pending,
     record_deliveries,
     update_incidents,
 )
-from fairlead_controller.plan.notifications.maintenance import Maintenance, find_maintenance
-from fairlead_controller.plan.notifications.messages import build_delivery, describe_concerns
-from fairlead_controller.plan.notifications.timers import Timers, advance_timers
+from fairlead_controller.notifications.decisions.maintenance import Maintenance, find_maintenance
+from fairlead_controller.notifications.decisions.messages import build_delivery, describe_concerns
+from fairlead_controller.notifications.decisions.timers import Timers, advance_timers
 from fairlead_controller.plan.status.application_concerns import OVERFLOW_SUBJECT
 
 ROUND_SECONDS = 10

@@ -8,13 +8,14 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from fairlead.api.v1 import concerns_pb2
 from fairlead_cli.commands import fleet as fleet_commands
 from fairlead_controller.model.applications import ApplicationStatus
+from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.notifications import Destination, NotificationSettings, NotificationState, Silence
+from fairlead_controller.notifications import holders, notifier
+from fairlead_controller.notifications.holders import HolderAlarms
 from fairlead_controller.plan.status.checks import run_checks
 from fairlead_controller.plan.status.facts import FleetFacts
-from fairlead_controller.process.notifications import holders, notifier
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.applications import ApplicationReport, AppState
 from fairlead_wire.protocol.facts import Capability
@@ -39,12 +40,16 @@ class Controller:
         repositories.nodes.all.return_value = [Mock(id="id-2", revoked=False, leaves=False)]
         repositories.claims.all.return_value = []
         repositories.fleets.get.return_value = None
-        self.deps = Mock(require_lease=None)
+        self.deps = Mock()
         self.deps.store.read = self.deps.store.write = AsyncMock(side_effect=lambda action: action(repositories))
         self.deps.clock.now = lambda: self.now
         self.deps.sessions.get_connected_ids.return_value = frozenset()
         self.deps.applications.get_status.return_value = ApplicationStatus(ApplicationReport())
-        self.notifier = notifier.Notifier(self.deps, uses_holders=False)
+        self.list_concerns = AsyncMock()
+        alarms = HolderAlarms(self.deps.sessions, self.deps.instructions, self.deps.holder_images)
+        self.notifier = notifier.Notifier(
+            self.deps, self.list_concerns, self.deps.applications.get_status, alarms, uses_holders=False
+        )
 
     def get_settings(self):
         return self.settings
@@ -65,10 +70,7 @@ class Controller:
 
     async def run(self, seconds, *codes):
         self.sent = []
-        concerns = [
-            concerns_pb2.Concern(code=code, subject=code, cluster="clusters/prod", reason="Down.") for code in codes
-        ]
-        self.notifier._collector.collect = AsyncMock(return_value=SimpleNamespace(concerns=concerns))
+        self.list_concerns.return_value = [Concern((), code, "Down.", cluster="prod", code=code) for code in codes]
         for _ in range(seconds // 30):
             self.now += 30
             await self.notifier.run_round(30)

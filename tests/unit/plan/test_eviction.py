@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from fairlead_cli.shipped_files import SPEC
+from fairlead_cli.system.shipped_files import SPEC
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.desired.eviction import (

@@ -5,13 +5,14 @@ from datetime import datetime
 
 import pytest
 
-from fairlead_cli import shipped_files
 from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.system import shipped_files
 from fairlead_controller.model.notifications import PatchCheck
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import choose_pins
 from fairlead_controller.plan.desired.running_images import list_cluster_images
-from fairlead_controller.plan.status.patch_check import is_check_due, list_cluster_versions, record_lookups
+from fairlead_controller.plan.desired.spec_images import list_cluster_versions
+from fairlead_controller.updates.decisions.patch_check import is_check_due, record_lookups
 from fairlead_testing.images.fake_fleet_images import FakeFleetImages, build_fleet_image
 from fairlead_testing.planner.concerns import list_cluster_warnings, list_fleet_concerns
 from fairlead_testing.planner.world import World, build_cluster, build_node

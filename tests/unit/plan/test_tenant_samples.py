@@ -10,7 +10,7 @@ from fairlead_controller.model.backups.volumes import Volume, VolumeInventory
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.tenant_usage import DAY_SECONDS, Amounts, DailyUsage, TenantSample, add_span
 from fairlead_controller.model.volume_usage import VolumeDirectory
-from fairlead_controller.plan.tenant_samples import Reading, build_samples, to_number
+from fairlead_controller.tenants.decisions.usage_samples import Reading, build_samples, to_number
 
 SPEC = ClusterConfig.model_validate({"kubernetes": "v1.37.2", "tenants": {"shop": {}}})
 QUOTA = Reading("shop", Amounts(1, 2, 3))

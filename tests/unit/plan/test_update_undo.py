@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.operation import AutomaticUndo, Step
-from fairlead_controller.plan.operations.update_undo import list_tags_to_delete
+from fairlead_controller.updates.decisions.update_undo import list_tags_to_delete
 from fairlead_testing.planner.world import build_cluster
 from fairlead_wire.images.references import normalize_reference
 from fairlead_wire.images.versions import format_image, get_pinned_versions, get_series

@@ -18,10 +18,11 @@ from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.identity.store import IdentityStore
 from fairlead_agent.inspection.settings import has_unbounded_logs
 from fairlead_agent.policy import load_policy
-from fairlead_cli import contexts, kubeconfig_file
 from fairlead_cli.commands.registries import read_password
 from fairlead_cli.docker.arguments import read_option_files
 from fairlead_cli.docker.files.build_source import load_build_source as build_source
+from fairlead_cli.kubeconfigs import kubeconfig_file
+from fairlead_cli.local_state import contexts
 from fairlead_controller.store.key_sources import KeyKind, KeySource, load_key
 from fairlead_testing.planner.terms import assert_mentions
 from fairlead_testing.planner.world import ZONE

@@ -25,7 +25,7 @@ from fairlead_cli.builder.recipe import GoModule, RecipeCatalog, load_recipes
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress
-from fairlead_cli.shipped_files import ROOT
+from fairlead_cli.system.shipped_files import ROOT
 
 STAGING_VERSION = "v0.0.0"  # the placeholder that Kubernetes requires for its staging modules
 MAX_ROUNDS = 10

@@ -9,7 +9,6 @@ from functools import partial
 from http import HTTPStatus
 from urllib.error import HTTPError
 
-from fairlead_cli import shipped_files
 from fairlead_cli.builder.bounded_download import DownloadFailed, read_url
 from fairlead_cli.builder.recipe import Download, RecipeCatalog, UpstreamPins, load_recipes
 from fairlead_cli.builder.upstream.download import MAX_CHECKSUM_BYTES
@@ -21,6 +20,7 @@ from fairlead_cli.builder.upstream.locations import (
 )
 from fairlead_cli.builder.upstream.routes import list_repositories
 from fairlead_cli.builder.upstream.tag_listing import TagListClient
+from fairlead_cli.system import shipped_files
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.images.patch_listing import PatchListing
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS, get_architecture
@@ -28,9 +28,9 @@ from fairlead_wire.images.references import get_repository
 from fairlead_wire.images.versions import KUBERNETES, Versions, format_image, list_image_programs, parse_upstream_pins
 from fairlead_wire.util.parallel_lookups import run_lookups
 
-TIMEOUT_MESSAGE = (
-    f"The registry or download site did not respond in time. Try again later, or set {REGISTRY_MIRROR_VARIABLE} and "
-    f"{DOWNLOAD_MIRROR_VARIABLE} to mirrors."
+TIMEOUT_ERROR = Unreachable(
+    "The registry or download site did not respond in time.",
+    f"Try again later, or set {REGISTRY_MIRROR_VARIABLE} and {DOWNLOAD_MIRROR_VARIABLE} to mirrors.",
 )
 ADVICE = (
     "Try again later, run `docker login` on this machine if the registry limits anonymous requests, or set "
@@ -61,9 +61,9 @@ def select_published_patches(listing: PatchListing, versions: Versions, seconds:
         for repository, references in by_repository.items():
             lookups[repository] = partial(_find_missing_images, references, locations, deadline)
         programs |= dict.fromkeys(lookups.keys() - programs.keys(), program)
-    results, errors = run_lookups(lookups, deadline - time.monotonic(), TIMEOUT_MESSAGE)
+    results, errors = run_lookups(lookups, deadline - time.monotonic(), TIMEOUT_ERROR)
     missing = {(programs[key], patch) for key, result in results.items() for patch in result}
-    failures = {programs[key]: error for key, error in sorted(errors.items())}
+    failures = {programs[key]: str(error) for key, error in sorted(errors.items())}
     newer = {}
     for program, patches in listing.newer.items():
         published = tuple(patch for patch in patches if (program, patch) not in missing)

@@ -13,7 +13,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import audit_pb2 as pb
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_stream_item, print_result
 from fairlead_cli.render.console import colorize, print_err, print_out

@@ -9,8 +9,6 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.client.endpoints import list_candidates
-from fairlead_cli import contexts
-from fairlead_cli.contexts import Context
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, create_group_app, format_examples, get_global_options
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -23,6 +21,8 @@ from fairlead_cli.framework.output import (
     print_result,
 )
 from fairlead_cli.framework.prompts import confirm_on_terminal
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.contexts import Context
 from fairlead_cli.render.console import print_out
 from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.display.formatting import format_duration

@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
-from fairlead_cli.credential_plugin import load_credential
 from fairlead_cli.framework.options import ClusterName, create_command_app, format_examples, get_global_options
-from fairlead_cli.kubernetes_access import AccessRequest
+from fairlead_cli.kubeconfigs.credential_plugin import load_credential
+from fairlead_cli.kubeconfigs.kubernetes_access import AccessRequest
 from fairlead_cli.render.console import write_out
 
 ReadOnlyOption = Annotated[

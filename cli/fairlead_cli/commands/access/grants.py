@@ -8,10 +8,10 @@ from typing import Annotated
 
 import typer
 
-from fairlead_cli import contexts
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.options import get_global_options
-from fairlead_cli.membership import find_own_tenant
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.own_tenant import find_own_tenant
 from fairlead_wire.errors import Invalid
 from fairlead_wire.security.identity import TENANT_ROLES, USER_ROLES, Role, TenantScope, parse_tenant_scope
 from fairlead_wire.security.sso import is_sso_name

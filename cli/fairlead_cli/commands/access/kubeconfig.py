@@ -12,12 +12,9 @@ from typing import Annotated
 
 import typer
 
-from fairlead_cli import contexts
-from fairlead_cli.client import UNKNOWN_THERE, Client
 from fairlead_cli.commands.access.credential import GroupOption, ReadOnlyOption, TenantOption, UserOption
 from fairlead_cli.commands.access.tokens import parse_duration
-from fairlead_cli.credential_plugin import create_exec_kubeconfig
-from fairlead_cli.emergency_kubeconfig import get_ca_bundle, read_file
+from fairlead_cli.connection.client import UNKNOWN_THERE, Client
 from fairlead_cli.framework.operation import format_command
 from fairlead_cli.framework.options import (
     ClusterName,
@@ -29,7 +26,10 @@ from fairlead_cli.framework.options import (
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_document, print_result
 from fairlead_cli.framework.prompts import is_interactive, run_prompt
-from fairlead_cli.kubeconfig_file import (
+from fairlead_cli.kubeconfigs.credential_plugin import create_exec_kubeconfig
+from fairlead_cli.kubeconfigs.emergency_kubeconfig import get_ca_bundle, read_file
+from fairlead_cli.kubeconfigs.issuing import issue_static_kubeconfig, write_kubeconfig
+from fairlead_cli.kubeconfigs.kubeconfig_file import (
     Kubeconfig,
     dump_kubeconfig,
     get_default_path,
@@ -37,11 +37,11 @@ from fairlead_cli.kubeconfig_file import (
     merge_kubeconfigs,
     read_kubeconfig,
 )
-from fairlead_cli.kubeconfig_issuing import issue_static_kubeconfig, write_kubeconfig
-from fairlead_cli.kubeconfig_routes import API_SERVER_PORT, describe_detour, route_kubeconfig
-from fairlead_cli.kubernetes_access import AccessRequest
-from fairlead_cli.membership import find_own_tenant
-from fairlead_cli.recovery_files import get_kubeconfig_path, list_clusters
+from fairlead_cli.kubeconfigs.kubernetes_access import AccessRequest
+from fairlead_cli.kubeconfigs.routes import API_SERVER_PORT, describe_detour, route_kubeconfig
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.own_tenant import find_own_tenant
+from fairlead_cli.local_state.recovery_files import get_kubeconfig_path, list_clusters
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import format_local_time
 from fairlead_wire.errors import FairleadError, Invalid

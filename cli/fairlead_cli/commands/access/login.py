@@ -14,16 +14,16 @@ import typer
 from fairlead.api.v1 import people_pb2, people_pb2_grpc
 from fairlead.client.endpoints import apply_announcement, read_announcement
 from fairlead.client.lifetime import lifetime
-from fairlead_cli import contexts
-from fairlead_cli.browser import has_display
-from fairlead_cli.client import CALL_SECONDS
 from fairlead_cli.commands.access.context import summarize_context
 from fairlead_cli.commands.access.outside_address import choose_endpoint, explain_blocked_login
 from fairlead_cli.commands.access.sso_login import LoginOptions, log_in_again, log_in_at_address
 from fairlead_cli.commands.access.users import UserRole
+from fairlead_cli.connection.client import CALL_SECONDS
 from fairlead_cli.framework.options import create_command_app, format_examples, get_global_options
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.local_state import contexts
+from fairlead_cli.system.browser import has_display
 from fairlead_wire.errors import Exists, Invalid, Missing, Refused, Unreachable
 from fairlead_wire.protocol.grpc_status import from_rpc_error
 from fairlead_wire.security.channels import Credentials, open_channel

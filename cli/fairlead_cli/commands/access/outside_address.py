@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fairlead_cli.contexts import Context
+from fairlead_cli.local_state.contexts import Context
 from fairlead_wire.errors import Unreachable
 from fairlead_wire.util.hosts import join_address, split_address
 

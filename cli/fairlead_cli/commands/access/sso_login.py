@@ -20,12 +20,12 @@ from fairlead.client.endpoints import (
     read_announcement,
 )
 from fairlead.client.failures import is_tls_rejection
-from fairlead_cli import browser
-from fairlead_cli.client import UNKNOWN_THERE
 from fairlead_cli.commands.access.loopback import listen_for_redirect
 from fairlead_cli.commands.access.outside_address import choose_endpoint, explain_blocked_login
-from fairlead_cli.contexts import Context
+from fairlead_cli.connection.client import UNKNOWN_THERE
+from fairlead_cli.local_state.contexts import Context
 from fairlead_cli.render.console import print_err
+from fairlead_cli.system import browser
 from fairlead_wire.display.formatting import format_duration
 from fairlead_wire.errors import Denied, FairleadError, Overdue, Refused, Unreachable
 from fairlead_wire.protocol.endpoints import Endpoint

@@ -13,12 +13,11 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import people_pb2 as pb
-from fairlead_cli import contexts
-from fairlead_cli.client import Client
 from fairlead_cli.commands.access.grants import ClustersOption, RoleChoice, TenantOption, choose_grant, qualify_name
 from fairlead_cli.commands.access.kubeconfig_table import format_remaining_kubeconfigs
 from fairlead_cli.commands.access.outside_address import add_own_route
 from fairlead_cli.commands.access.tokens import parse_duration
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import (
     DryRunFlag,
     YesFlag,
@@ -38,6 +37,7 @@ from fairlead_cli.framework.output import (
     print_result,
 )
 from fairlead_cli.framework.prompts import confirm_on_terminal
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.console import print_err, write_out
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table

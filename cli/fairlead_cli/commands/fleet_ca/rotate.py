@@ -10,8 +10,8 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import fleet_ca_pb2 as pb
-from fairlead_cli.client import Client
 from fairlead_cli.commands.fleet_ca.report import format_plan, format_progress_line, format_status
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import handle_interrupt
 from fairlead_cli.framework.options import get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result

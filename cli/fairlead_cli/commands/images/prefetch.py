@@ -10,7 +10,7 @@ import typer
 
 from fairlead.api.v1 import clusters_pb2, images_pb2
 from fairlead.client.source import read_source
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.missing_images import find_missing_images
 from fairlead_cli.framework.options import SpecFileOption, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, format_document

@@ -13,10 +13,9 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import images_pb2
-from fairlead_cli import contexts
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.locks import use_cache
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, get_global_options, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -35,7 +34,8 @@ from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.render import show_progress
 from fairlead_cli.images.upload import ImageUpload, UploadResult, list_fleet_images, upload_images
 from fairlead_cli.images.verification import describe_verification, verify_image
-from fairlead_cli.membership import find_own_tenant
+from fairlead_cli.local_state import contexts
+from fairlead_cli.local_state.own_tenant import find_own_tenant
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.missing_images import format_image_count
 from fairlead_cli.render.plain_values import to_plain

@@ -16,8 +16,8 @@ from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.oci_documents import get_sbom_file_name
 from fairlead_cli.bundle.sbom import list_distribution_warnings, write_files
 from fairlead_cli.bundle.selection import parse_platforms
-from fairlead_cli.client import Client
 from fairlead_cli.commands.images.scan import RunningImageScanner
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import format_examples, run_with_client
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.render import show_progress

@@ -14,7 +14,7 @@ from fairlead_cli.bundle.document import ImageEntry
 from fairlead_cli.bundle.licenses.go_table import load_license_table
 from fairlead_cli.bundle.licenses.parts import LicenseScanner
 from fairlead_cli.bundle.projects import get_project
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.images.archive import Blob
 from fairlead_cli.images.progress import StepReporter
 from fairlead_cli.images.running import download_layer

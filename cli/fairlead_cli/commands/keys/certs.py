@@ -10,12 +10,12 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import certificates_pb2
-from fairlead_cli import emergency_kubeconfig
-from fairlead_cli.client import Client
 from fairlead_cli.commands.keys.rotation import DryRunOption, PauseOption, Rotation, WaitOption
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import REQUEST_TIMEOUT_SECONDS, OperationRun
 from fairlead_cli.framework.options import ClusterName, YesOption, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.kubeconfigs import emergency_kubeconfig
 from fairlead_cli.render.keys.certificates import format_certificates
 from fairlead_cli.render.keys.rotations import format_dependents
 from fairlead_cli.render.plain_values import to_plain

@@ -10,10 +10,10 @@ import typer
 from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.commands import install
 from fairlead_cli.commands.node import approval, check, drain, forget, label, reboot, remove, replace
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.framework import output as printing
 from fairlead_cli.framework.options import ClusterFilter, create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import ListFormat, ListOutputOption, OutputFormat, OutputOption, print_list
-from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.nodes import format_node, format_nodes_table
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name

@@ -9,7 +9,8 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import list_waiting_servers
 from fairlead_cli.framework.options import format_examples, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -19,7 +20,6 @@ from fairlead_cli.framework.output import (
     print_list,
     print_result,
 )
-from fairlead_cli.lookup import list_waiting_servers
 from fairlead_cli.render.nodes import format_waiting_servers_table
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import nodes_pb2
-from fairlead_cli.client import PLAN_TIMEOUT_SECONDS, Client
+from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.framework.options import format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.findings import format_node_checks, has_errors

@@ -12,9 +12,9 @@ import typer
 from fairlead.api.v1 import nodes_pb2
 from fairlead.client.connection import NODE_CALL_SECONDS
 from fairlead.client.failures import UNKNOWN_THERE
-from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.commands.node.impact import print_impact_warnings
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import EXIT_INTERRUPTED
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import (

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from fairlead.api.v1 import events_pb2, nodes_pb2
 from fairlead.client.connection import NODE_CALL_SECONDS
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.output import OutputFormat
 from fairlead_cli.framework.prompts import confirm_by_name
 from fairlead_cli.render.console import colorize, print_err

@@ -9,13 +9,13 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import nodes_pb2, operations_pb2
-from fairlead_cli.client import Client
 from fairlead_cli.commands.node.impact import (
     CALL_TIMEOUT_SECONDS,
     choose_display,
     confirm_node_removal,
     describe_leftovers,
 )
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import follow_operation, handle_interrupt
 from fairlead_cli.framework.options import YesOption, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result

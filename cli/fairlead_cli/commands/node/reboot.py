@@ -11,13 +11,13 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import reboots_pb2
-from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
 from fairlead_cli.framework.options import YesFlag, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption
 from fairlead_cli.framework.prompts import confirm_by_name, require_consent
-from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.rollouts.reboots import format_node_count, format_preview
 from fairlead_wire.display.formatting import format_duration, get_short_name

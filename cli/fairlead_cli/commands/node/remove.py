@@ -10,7 +10,6 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import events_pb2, nodes_pb2, operations_pb2
-from fairlead_cli.client import Client
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.commands.node.drain import DrainTimeoutOption
 from fairlead_cli.commands.node.impact import (
@@ -23,10 +22,11 @@ from fairlead_cli.commands.node.impact import (
     list_consequences,
     suggest_volume_commands,
 )
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.framework.operation import follow_operation, format_command, handle_interrupt
 from fairlead_cli.framework.options import DryRunFlag, YesOption, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
-from fairlead_cli.lookup import list_nodes
 from fairlead_cli.render.console import colorize
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.progress import Operation, OperationDisplay

@@ -8,7 +8,6 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import nodes_pb2, operations_pb2
-from fairlead_cli.client import Client
 from fairlead_cli.commands.node.impact import (
     CALL_TIMEOUT_SECONDS,
     NODE_FORGOTTEN_EVENT,
@@ -19,10 +18,11 @@ from fairlead_cli.commands.node.impact import (
     list_consequences,
     suggest_volume_commands,
 )
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.lookup import get_config
 from fairlead_cli.framework.operation import follow_operation, format_command, handle_interrupt
 from fairlead_cli.framework.options import DryRunFlag, YesOption, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
-from fairlead_cli.lookup import get_config
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.display.formatting import get_short_name, to_epoch_seconds

@@ -9,13 +9,8 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
-from fairlead_cli.docker.attach_stream import AttachResult, AttachSession
-from fairlead_cli.docker.command import docker_command
-from fairlead_cli.docker.fanout import add_node_to_error
-from fairlead_cli.docker.terminal import STDIN, get_window_size
-from fairlead_cli.framework.options import create_command_app, run_with_client
-from fairlead_cli.node_selection import (
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
     AllNodes,
     ClusterName,
     NodeNames,
@@ -23,6 +18,11 @@ from fairlead_cli.node_selection import (
     resolve_single_node,
     to_node_resource,
 )
+from fairlead_cli.docker.attach_stream import AttachResult, AttachSession
+from fairlead_cli.docker.command import docker_command
+from fairlead_cli.docker.fanout import add_node_to_error
+from fairlead_cli.docker.terminal import STDIN, get_window_size
+from fairlead_cli.framework.options import create_command_app, run_with_client
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import FairleadError, Invalid, Refused
 from fairlead_wire.protocol.docker_calls import RESPONSE_TIMEOUT_SECONDS

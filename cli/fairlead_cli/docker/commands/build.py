@@ -13,7 +13,15 @@ import typer
 
 from fairlead.api.v1 import docker_pb2
 from fairlead.client.duplex import Duplex
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
+    AllNodes,
+    ClusterName,
+    NodeNames,
+    build_selector,
+    resolve_nodes,
+    to_node_resource,
+)
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.commands.pull import create_progress_display, follow_progress, format_outcomes_json
 from fairlead_cli.docker.container_spec import build_environment, parse_labels
@@ -23,14 +31,6 @@ from fairlead_cli.docker.files.dockerfile import find_base_images
 from fairlead_cli.docker.formatting.progress import Message
 from fairlead_cli.docker.formatting.units import format_decimal_size
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import (
-    AllNodes,
-    ClusterName,
-    NodeNames,
-    build_selector,
-    resolve_nodes,
-    to_node_resource,
-)
 from fairlead_cli.render.console import print_out
 from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.images.own_images import check_pull_allowed, is_own_image

@@ -13,7 +13,15 @@ import typer
 
 from fairlead.api.v1 import docker_pb2
 from fairlead.client.duplex import Duplex
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
+    AllNodes,
+    ClusterName,
+    NodeNames,
+    build_selector,
+    resolve_single_node,
+    to_node_resource,
+)
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.error_reasons import get_reason
 from fairlead_cli.docker.fanout import add_node_to_error
@@ -27,14 +35,6 @@ from fairlead_cli.docker.files.copy_paths import (
 )
 from fairlead_cli.docker.formatting.units import format_decimal_size
 from fairlead_cli.framework.options import create_command_app, run_with_client
-from fairlead_cli.node_selection import (
-    AllNodes,
-    ClusterName,
-    NodeNames,
-    build_selector,
-    resolve_single_node,
-    to_node_resource,
-)
 from fairlead_cli.render.console import is_terminal, print_err
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.protocol.docker_calls import BLOCK_BYTES

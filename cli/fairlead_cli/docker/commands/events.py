@@ -9,7 +9,15 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
+    AllNodes,
+    ClusterName,
+    NodeNames,
+    build_selector,
+    resolve_nodes,
+    to_node_resource,
+)
 from fairlead_cli.docker import fanout
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.filters import Filters, parse_filters
@@ -18,14 +26,6 @@ from fairlead_cli.docker.formatting.units import format_rfc3339
 from fairlead_cli.docker.template.evaluator import GoTemplate
 from fairlead_cli.docker.time_options import parse_time_option
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import (
-    AllNodes,
-    ClusterName,
-    NodeNames,
-    build_selector,
-    resolve_nodes,
-    to_node_resource,
-)
 from fairlead_cli.render.console import write_out
 from fairlead_cli.render.plain_values import format_json_line
 

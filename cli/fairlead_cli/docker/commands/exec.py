@@ -14,7 +14,15 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
+    AllNodes,
+    ClusterName,
+    NodeNames,
+    build_selector,
+    resolve_nodes,
+    to_node_resource,
+)
 from fairlead_cli.docker.arguments import passthrough_command, read_option_files
 from fairlead_cli.docker.attach_stream import AttachSession
 from fairlead_cli.docker.commands.attach import check_terminal, report_attach_result
@@ -23,14 +31,6 @@ from fairlead_cli.docker.fanout import LinePrefixer, NodePrefix, add_node_to_err
 from fairlead_cli.docker.streams import OutputSink
 from fairlead_cli.docker.terminal import get_window_size
 from fairlead_cli.framework.options import create_command_app, run_with_client
-from fairlead_cli.node_selection import (
-    AllNodes,
-    ClusterName,
-    NodeNames,
-    build_selector,
-    resolve_nodes,
-    to_node_resource,
-)
 from fairlead_cli.render.errors import print_error
 from fairlead_wire.errors import FairleadError, Invalid
 

@@ -8,13 +8,13 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import AllNodes, ClusterName, NodeNames, build_selector, to_node_resource
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.formatting import units
 from fairlead_cli.docker.listing import LIST_TIMEOUT_SECONDS, FormatOption, ListCommand, RowLayout, Rows, build_layout
 from fairlead_cli.docker.template.evaluator import TemplateRow
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app
-from fairlead_cli.node_selection import AllNodes, ClusterName, NodeNames, build_selector, to_node_resource
 from fairlead_cli.render.plain_values import to_plain
 
 QUIET = "{{.ID}}"

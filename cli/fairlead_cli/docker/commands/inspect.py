@@ -11,7 +11,15 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
+    AllNodes,
+    ClusterName,
+    NodeNames,
+    build_selector,
+    resolve_nodes,
+    to_node_resource,
+)
 from fairlead_cli.docker import fanout
 from fairlead_cli.docker.arguments import copy_options
 from fairlead_cli.docker.command import docker_command
@@ -20,14 +28,6 @@ from fairlead_cli.docker.formatting.units import dump_go_json
 from fairlead_cli.docker.template.evaluator import GoTemplate
 from fairlead_cli.docker.template.inspect_defaults import FIELD_DEFAULTS
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import (
-    AllNodes,
-    ClusterName,
-    NodeNames,
-    build_selector,
-    resolve_nodes,
-    to_node_resource,
-)
 from fairlead_cli.render.console import write_out
 from fairlead_cli.render.plain_values import format_json
 from fairlead_wire.errors import FairleadError

@@ -8,12 +8,8 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
-from fairlead_cli.docker.batch import run_batch_change
-from fairlead_cli.docker.command import MAX_INT32, docker_command
-from fairlead_cli.docker.commands.attach import attach_to_container
-from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import (
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
     AllNodes,
     ClusterName,
     NodeNames,
@@ -22,6 +18,10 @@ from fairlead_cli.node_selection import (
     resolve_single_node,
     to_node_resource,
 )
+from fairlead_cli.docker.batch import run_batch_change
+from fairlead_cli.docker.command import MAX_INT32, docker_command
+from fairlead_cli.docker.commands.attach import attach_to_container
+from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.docker_calls import FOREVER_SECONDS, RESPONSE_TIMEOUT_SECONDS
 

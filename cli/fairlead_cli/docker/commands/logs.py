@@ -9,13 +9,8 @@ from typing import Annotated, Any, Protocol
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
-from fairlead_cli.docker import fanout
-from fairlead_cli.docker.command import docker_command
-from fairlead_cli.docker.streams import OutputSink
-from fairlead_cli.docker.time_options import parse_time_option
-from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import (
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
     AllNodes,
     ClusterName,
     NodeNames,
@@ -23,6 +18,11 @@ from fairlead_cli.node_selection import (
     resolve_nodes,
     to_node_resource,
 )
+from fairlead_cli.docker import fanout
+from fairlead_cli.docker.command import docker_command
+from fairlead_cli.docker.streams import OutputSink
+from fairlead_cli.docker.time_options import parse_time_option
+from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
 from fairlead_cli.render.plain_values import format_json_line
 from fairlead_wire.errors import Invalid
 from fairlead_wire.protocol.docker_frames import STDERR, STDOUT, OutputDecoder

@@ -9,7 +9,8 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import AllNodes, ClusterName, NodeNames, resolve_all_flag, to_node_resource
 from fairlead_cli.docker.command import MAX_INT32, docker_command
 from fairlead_cli.docker.filters import Filters, parse_filters
 from fairlead_cli.docker.formatting import references, units
@@ -18,7 +19,6 @@ from fairlead_cli.docker.listing import LIST_TIMEOUT_SECONDS, FormatOption, List
 from fairlead_cli.docker.template.evaluator import GoTemplate, TemplateRow
 from fairlead_cli.docker.template.go_format import GoStringer
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app
-from fairlead_cli.node_selection import AllNodes, ClusterName, NodeNames, resolve_all_flag, to_node_resource
 from fairlead_cli.render.plain_values import to_plain
 
 QUIET = "{{.ID}}"

@@ -11,7 +11,15 @@ from typing import Annotated, Any, TextIO
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
+    AllNodes,
+    ClusterName,
+    NodeNames,
+    build_selector,
+    resolve_nodes,
+    to_node_resource,
+)
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.docker.container_spec import add_default_tag
 from fairlead_cli.docker.fanout import (
@@ -24,14 +32,6 @@ from fairlead_cli.docker.fanout import (
 )
 from fairlead_cli.docker.formatting.progress import Message, MessageDecoder, ProgressDisplay
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import (
-    AllNodes,
-    ClusterName,
-    NodeNames,
-    build_selector,
-    resolve_nodes,
-    to_node_resource,
-)
 from fairlead_cli.render.console import is_terminal, print_out
 from fairlead_cli.render.plain_values import format_json
 from fairlead_wire.images.references import normalize_reference

@@ -7,11 +7,11 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import AllNodes, ClusterName, NodeNames, build_selector, to_node_resource
 from fairlead_cli.docker.batch import run_batch_change
 from fairlead_cli.docker.command import docker_command
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app
-from fairlead_cli.node_selection import AllNodes, ClusterName, NodeNames, build_selector, to_node_resource
 from fairlead_wire.protocol.docker_calls import RESPONSE_TIMEOUT_SECONDS
 
 app = create_command_app()

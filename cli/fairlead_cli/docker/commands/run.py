@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
+from fairlead_cli.connection.node_selection import AllNodes, ClusterName, NodeNames, build_selector
 from fairlead_cli.docker.arguments import copy_options, passthrough_command, read_option_files, with_host_options
 from fairlead_cli.docker.command import EXIT_NOT_STARTED
 from fairlead_cli.docker.commands.attach import check_terminal
@@ -23,7 +24,6 @@ from fairlead_cli.docker.container_spec import (
 )
 from fairlead_cli.docker.host_options import build_create_body, parse_extra_hosts, reject_unsupported_options
 from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import AllNodes, ClusterName, NodeNames, build_selector
 from fairlead_cli.render.errors import print_error
 from fairlead_wire.errors import FairleadError
 

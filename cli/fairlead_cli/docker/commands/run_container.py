@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import NodeSelector, resolve_nodes, to_node_resource
 from fairlead_cli.docker.attach_stream import AttachSession
 from fairlead_cli.docker.commands.pull import (
     ProgressCallback,
@@ -25,7 +26,6 @@ from fairlead_cli.docker.fanout import NodeOutcome, NodePrefix, add_node_to_erro
 from fairlead_cli.docker.formatting.progress import Message
 from fairlead_cli.docker.terminal import get_window_size
 from fairlead_cli.framework.options import BasicFormat
-from fairlead_cli.node_selection import NodeSelector, resolve_nodes, to_node_resource
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.errors import print_error
 from fairlead_wire.errors import FairleadError, Invalid, Missing

@@ -10,14 +10,8 @@ from typing import Annotated, Any
 import typer
 
 from fairlead.api.v1 import docker_pb2
-from fairlead_cli.client import Client
-from fairlead_cli.docker import fanout
-from fairlead_cli.docker.command import docker_command
-from fairlead_cli.docker.formatting.units import format_binary_size, format_decimal_size, shorten_id
-from fairlead_cli.docker.listing import FormatOption, ListCommand, RowLayout, RowPrinter, Rows, build_layout
-from fairlead_cli.docker.template.evaluator import TemplateRow
-from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
-from fairlead_cli.node_selection import (
+from fairlead_cli.connection.client import Client
+from fairlead_cli.connection.node_selection import (
     AllNodes,
     ClusterName,
     NodeNames,
@@ -26,6 +20,12 @@ from fairlead_cli.node_selection import (
     resolve_nodes,
     to_node_resource,
 )
+from fairlead_cli.docker import fanout
+from fairlead_cli.docker.command import docker_command
+from fairlead_cli.docker.formatting.units import format_binary_size, format_decimal_size, shorten_id
+from fairlead_cli.docker.listing import FormatOption, ListCommand, RowLayout, RowPrinter, Rows, build_layout
+from fairlead_cli.docker.template.evaluator import TemplateRow
+from fairlead_cli.framework.options import BasicFormat, BasicOutputOption, create_command_app, run_with_client
 from fairlead_cli.render.console import is_terminal, write_out
 from fairlead_cli.render.escaping import trusted_sequence
 from fairlead_cli.render.plain_values import format_json_line, to_plain

@@ -14,10 +14,10 @@ from functools import partial
 
 from fairlead.api.v1 import backups_pb2, fleet_pb2, nodes_pb2
 from fairlead.client.proxy import host_and_port
-from fairlead_cli import contexts, recovery_files
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
+from fairlead_cli.connection.lookup import get_config, list_clusters, list_nodes
 from fairlead_cli.install import checks, workstation
 from fairlead_cli.install.access import PROBE_SECONDS, FleetAccess, Route, list_fleet_contexts
 from fairlead_cli.install.administration import parse_command, run_remotely
@@ -30,7 +30,7 @@ from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.install.takeover.next_steps import list_repair_commands
 from fairlead_cli.install.takeover.survivor import Survivor, check_survivor, inspect_survivor
-from fairlead_cli.lookup import get_config, list_clusters, list_nodes
+from fairlead_cli.local_state import contexts, recovery_files
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.reasons import Reason

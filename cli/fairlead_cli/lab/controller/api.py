@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Any
 
 from fairlead.api.v1 import operations_pb2
-from fairlead_cli import contexts
 from fairlead_cli.bringup.fleet import ClusterTarget, create_join_token, finish_operation, run_with_client, submit_spec
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
-from fairlead_cli.kubeconfig_issuing import issue_kubeconfig, write_kubeconfig
+from fairlead_cli.connection.lookup import list_nodes
+from fairlead_cli.kubeconfigs.issuing import issue_kubeconfig, write_kubeconfig
 from fairlead_cli.lab.names import Lab
-from fairlead_cli.lookup import list_nodes
+from fairlead_cli.local_state import contexts
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.errors import FairleadError
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fairlead_cli import contexts
 from fairlead_cli.bringup.processes import CommandResult, StepError, try_command
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
@@ -13,6 +12,7 @@ from fairlead_cli.lab.controller import postgres, process
 from fairlead_cli.lab.controller.member import Member, MemberState, stop_member
 from fairlead_cli.lab.names import MAX_CONTROLLERS, Lab
 from fairlead_cli.lab.network import LabAddresses, add_bridge_address
+from fairlead_cli.local_state import contexts
 
 ELECTION_TIMEOUT_SECONDS = 120.0
 

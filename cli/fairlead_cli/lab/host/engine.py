@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from fairlead_cli import shipped_files
 from fairlead_cli.bringup.processes import StepError, read_log_tail, run_checked, start_detached, try_command
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.builder.host_tools import APT_INSTALL
 from fairlead_cli.images.engine import find_context_host
 from fairlead_cli.lab.host import docker, machine
+from fairlead_cli.system import shipped_files
 from fairlead_wire.util.config_paths import get_state_home
 
 SOCKET_PATH = Path("/var/run/docker.sock")

@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from fairlead.agent.v1 import images_pb2 as agent_pb2
 from fairlead.agent.v1 import session_pb2
-from fairlead.api.v1 import clusters_pb2, images_pb2, images_pb2_grpc
+from fairlead.api.v1 import clusters_pb2, images_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.actions.planning import compute_plan
 from fairlead_controller.api.actions.spec_sources import parse_next_revision
@@ -49,17 +49,15 @@ class ImageRequirement:
     references: tuple[str, ...]
 
 
-class NodeImageService(images_pb2_grpc.ImageServiceServicer):
-    """Implements the `ImageService` RPCs that find and prefetch images on nodes."""
+class NodeImages:
+    """Finds and prefetches the images that nodes need for a spec."""
 
     def __init__(self, deps: ApiDependencies) -> None:
         self._deps = deps
 
-    async def FindMissingImages(
-        self, request: images_pb2.FindMissingImagesRequest, context: Any
-    ) -> images_pb2.FindMissingImagesResponse:
+    async def find_missing(self, source: clusters_pb2.ClusterSource) -> images_pb2.FindMissingImagesResponse:
         """Return the images that each node is missing for a spec, and the nodes that cannot be queried."""
-        _, requirements = await self._plan_requirements(request.source)
+        _, requirements = await self._plan_requirements(source)
         response = images_pb2.FindMissingImagesResponse()
         for requirement, missing_images in zip(
             requirements, await _map_concurrently(self._try_find_missing, requirements), strict=True
@@ -72,18 +70,15 @@ class NodeImageService(images_pb2_grpc.ImageServiceServicer):
                 )
         return response
 
-    async def PrefetchImages(  # type: ignore[override]
-        self, request: images_pb2.PrefetchImagesRequest, context: Any
+    async def prefetch(
+        self, source: clusters_pb2.ClusterSource, send: Callable[[PrefetchUpdate], Awaitable[None]]
     ) -> None:
-        """Pull the missing images for a spec on all nodes, and stream the progress.
-
-        The method writes to the stream instead of yielding, so that it is canceled when the client disconnects.
-        """
-        cluster, requirements = await self._plan_requirements(request.source)
+        """Pull the missing images for a spec on all nodes, and send the progress."""
+        cluster, requirements = await self._plan_requirements(source)
         await self._record_prefetch(cluster, len(requirements))
         async with aclosing(_stream_updates(self._prefetch_on_node, requirements)) as updates:
             async for update in updates:
-                await context.write(update)
+                await send(update)
 
     async def _plan_requirements(self, source: clusters_pb2.ClusterSource) -> tuple[str, Sequence[ImageRequirement]]:
         """Return the cluster's name and the images that its nodes need, sorted by node name.
@@ -102,11 +97,11 @@ class NodeImageService(images_pb2_grpc.ImageServiceServicer):
     async def _try_find_missing(self, requirement: ImageRequirement) -> tuple[MissingImage, ...] | None:
         """Return the images that a node is missing, or None if the node cannot be queried."""
         try:
-            return await self._find_missing(requirement)
+            return await self._query_node(requirement)
         except FairleadError:
             return None
 
-    async def _find_missing(self, requirement: ImageRequirement) -> tuple[MissingImage, ...]:
+    async def _query_node(self, requirement: ImageRequirement) -> tuple[MissingImage, ...]:
         """Query a node's agent for the required images that it does not have."""
         instruction = session_pb2.Instruction(find_images=agent_pb2.FindImages(references=requirement.references))
         try:
@@ -132,7 +127,7 @@ class NodeImageService(images_pb2_grpc.ImageServiceServicer):
     async def _prefetch_on_node(self, requirement: ImageRequirement, report: ReportUpdate) -> None:
         """Pull a node's missing images one at a time. A failed pull does not stop the others."""
         try:
-            missing_images = await self._find_missing(requirement)
+            missing_images = await self._query_node(requirement)
         except FairleadError as error:
             report(_build_prefetch_update(requirement.node, MissingImage(""), FAILED, _format_failure(error)))
             return
@@ -173,15 +168,11 @@ class NodeImageService(images_pb2_grpc.ImageServiceServicer):
 
     async def _record_prefetch(self, cluster: str, node_count: int) -> None:
         """Record an event that a user requested pulling a cluster's images onto its nodes."""
-        at = self._deps.clock.now()
         message = (
             f"Started prefetching the images of cluster {cluster} on {node_count} "
             f"{'node' if node_count == 1 else 'nodes'}."
         )
-        await mutations.commit_change(
-            self._deps,
-            lambda repositories: mutations.record_event(repositories, at, "images-prefetched", message, cluster),
-        )
+        await mutations.commit_event(self._deps, "images-prefetched", message, cluster)
 
 
 async def _map_concurrently(

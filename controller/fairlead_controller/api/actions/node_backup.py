@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_wire.errors import FairleadError
 
 WAIT_SECONDS = 5.0
 """Shorter than a client's timeout. The backup continues after the wait."""
@@ -22,7 +23,7 @@ async def wait_for_node_backup(deps: ApiDependencies) -> list[str]:
     if deps.back_up_to_nodes is None or not deps.endpoints.holders:
         return []
     try:
-        failure = await asyncio.wait_for(deps.back_up_to_nodes(), WAIT_SECONDS)
-    except TimeoutError:
+        await asyncio.wait_for(deps.back_up_to_nodes(), WAIT_SECONDS)
+    except (FairleadError, TimeoutError):
         return [NOT_BACKED_UP]
-    return [NOT_BACKED_UP] if failure else []
+    return []

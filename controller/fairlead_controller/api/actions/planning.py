@@ -25,7 +25,6 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterState, Image
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.move import Move
 from fairlead_controller.model.operation import find_last_successful_apply
-from fairlead_controller.model.tenant_images import list_inherited_image_notes
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.custom_resources import inherit_definitions
 from fairlead_controller.plan.desired.addons.traefik_config import add_gate_pin
@@ -51,6 +50,7 @@ from fairlead_controller.plan.impact.pools import list_pool_notes
 from fairlead_controller.plan.impact.protections import keep_protections, keep_unlimited_tenants, list_tenant_notes
 from fairlead_controller.plan.impact.reboot_window import list_window_notes
 from fairlead_controller.plan.impact.security import list_security_notes
+from fairlead_controller.plan.impact.tenant_images import list_inherited_image_notes
 from fairlead_controller.plan.observations import ObservedStatus
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.conflicts import Request

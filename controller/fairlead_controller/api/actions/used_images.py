@@ -20,7 +20,7 @@ from fairlead_controller.images.image_names import list_all_names, list_names
 from fairlead_controller.images.tag_changes import apply_changes, plan_deletion
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.model.fleet_image import ImageDeletion, TaggedImages
+from fairlead_controller.model.fleet_image import ImageDeletion, ImageInventory, TaggedImages
 from fairlead_controller.model.phased_operation import DISCARDING
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.reconcile.pinned_images import list_kept_revisions
@@ -60,6 +60,12 @@ class ImageSearch:
     users: Mapping[str, str] = field(default_factory=dict)
     failures: Mapping[str, UnknownImageUse] = field(default_factory=dict)
 
+    def get_used_names(self) -> Set[str]:
+        """Return the image names that anything can start. Raises `UnknownImageUse` if the search is incomplete."""
+        if self.failures:
+            raise self.failures[min(self.failures)]
+        return self.users.keys()
+
 
 async def search_images(deps: ApiDependencies, names: Set[str], timeout_seconds: float | None = None) -> ImageSearch:
     """Search every cluster for the users of these image names. Only fleet admins may see the result.
@@ -90,15 +96,11 @@ async def search_images(deps: ApiDependencies, names: Set[str], timeout_seconds:
 
 async def find_used_images(deps: ApiDependencies, names: Set[str]) -> Set[str]:
     """Return those of these image names that anything can start. Raises `UnknownImageUse`."""
-    search = await search_images(deps, names)
-    if search.failures:
-        raise search.failures[min(search.failures)]
-    return search.users.keys()
+    return (await search_images(deps, names)).get_used_names()
 
 
-def list_deleted_names(deps: ApiDependencies, deletion: ImageDeletion) -> set[str]:
+def list_deleted_names(before: ImageInventory, deletion: ImageDeletion) -> set[str]:
     """Return the image names that a deletion would break. Raises `Missing` or `Refused`."""
-    before = deps.images.expected
     after = apply_changes(before, plan_deletion(before, deletion, frozenset()))
     names = list_all_names(before) - list_all_names(after)
     if deletion.platform:  # The tag stays, but its pods can run on that platform.

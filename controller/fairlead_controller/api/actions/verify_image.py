@@ -14,7 +14,7 @@ from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
 from fairlead_controller.image_recovery.records import record_images
 from fairlead_controller.model.fleet_image import FleetImage
 from fairlead_controller.model.node import Node
-from fairlead_wire.errors import FairleadError, Missing
+from fairlead_wire.errors import FairleadError, Missing, Unreachable
 from fairlead_wire.reasons import Reason
 
 SYNC_TIMEOUT_SECONDS = 30.0
@@ -37,32 +37,23 @@ async def verify_image(deps: ApiDependencies, reference: str, cluster: str = "")
     sync_nodes = partial(_sync_nodes, deps, cluster)
     unconfirmed, platforms = await (deps.member_runs.run(("images", cluster), sync_nodes) if cluster else sync_nodes())
     return images_pb2.VerifyFleetImageResponse(
-        unconfirmed_nodes=_list_failures(unconfirmed),
+        unconfirmed_nodes=_list_failures({name: error.message for name, error in unconfirmed.items()}),
         copy_nodes=sorted(name for name, failure in copies.items() if not failure),
         failed_copies=_list_failures(copies),
         node_platforms=platforms,
     )
 
 
-async def _sync_nodes(deps: ApiDependencies, cluster: str) -> tuple[Mapping[str, str], Sequence[str]]:
+async def _sync_nodes(deps: ApiDependencies, cluster: str) -> tuple[Mapping[str, FairleadError], Sequence[str]]:
     """Update the image sources in one or all clusters. Return the failures by node name, and the nodes' platforms."""
     enrolled, claims = await deps.store.read(lambda repositories: (repositories.nodes.all(), repositories.claims.all()))
     nodes = [node for node in enrolled if not node.revoked]
     member_ids = {claim.node_id for claim in claims if cluster in ("", claim.cluster)}
     members = [node for node in nodes if node.id in member_ids]
     connected = deps.sessions.get_connected_ids()
-    failures = await asyncio.gather(*(_sync_sources(deps, node, node.id in connected) for node in members))
+    errors = await asyncio.gather(*(_sync_sources(deps, node, node.id in connected) for node in members))
     platforms = sorted({node.platform for node in (members if cluster else nodes)})
-    return {node.name: text for node, text in zip(members, failures, strict=True)}, platforms
-
-
-def hide_nodes(response: images_pb2.VerifyFleetImageResponse) -> images_pb2.VerifyFleetImageResponse:
-    """Return a verification for a tenant's member, without the names, number and errors of nodes."""
-    return images_pb2.VerifyFleetImageResponse(
-        node_platforms=response.node_platforms,
-        unconfirmed=bool(response.unconfirmed_nodes),
-        copy_failed=bool(response.failed_copies) and not response.copy_nodes,
-    )
+    return {node.name: error for node, error in zip(members, errors, strict=True) if error}, platforms
 
 
 async def _copy_to_holders(deps: ApiDependencies, images: Sequence[FleetImage]) -> Mapping[str, str]:
@@ -75,22 +66,24 @@ async def _copy_to_holders(deps: ApiDependencies, images: Sequence[FleetImage]) 
     if deps.back_up_to_nodes is None or all(failures.values()):
         return failures
     await record_images(deps.images, deps.store, deps.clock)
-    if cause := await deps.back_up_to_nodes():
-        message = f"The node has the layers, but no backup of the controller that lists the image. {cause}"
+    try:
+        await deps.back_up_to_nodes()
+    except FairleadError as error:
+        message = f"The node has the layers, but no backup of the controller that lists the image. {error}"
         return {name: failure or message for name, failure in failures.items()}
     return failures
 
 
-async def _sync_sources(deps: ApiDependencies, node: Node, is_connected: bool) -> str:
-    """Make a node's pods use the current image sources, and return the failure or an empty string."""
+async def _sync_sources(deps: ApiDependencies, node: Node, is_connected: bool) -> FairleadError | None:
+    """Make a node's pods use the current image sources, and return the error if that fails."""
     if not is_connected:
-        return "The node's agent is not connected to the controller."
+        return Unreachable("The node's agent is not connected to the controller.")
     instruction = session_pb2.Instruction(sync_image_sources=agent_pb2.SyncImageSources())
     try:
         await deps.instructions.execute(node.id, instruction, SYNC_TIMEOUT_SECONDS)
     except FairleadError as error:
-        return error.message
-    return ""
+        return error
+    return None
 
 
 def _list_failures(failures: Mapping[str, str]) -> list[images_pb2.ImageNodeFailure]:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.metadata import version
 from typing import Any
 
-from fairlead.api.v1 import fleet_pb2, fleet_pb2_grpc, nodes_pb2
+from fairlead.api.v1 import fleet_pb2, fleet_pb2_grpc, nodes_pb2, tenants_pb2
 from fairlead_controller.api import mutations
 from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.actions.recovery import describe_preview, preview_confirmation
@@ -54,7 +54,13 @@ def _read_fleet_records(caller: Principal, ahead: Collection[str], repositories:
 class FleetService(fleet_pb2_grpc.FleetServiceServicer):
     """Reports the fleet's status, concerns and metrics, and confirms a restored database."""
 
-    def __init__(self, deps: ApiDependencies, collector: FleetStatusCollector) -> None:
+    def __init__(
+        self,
+        deps: ApiDependencies,
+        collector: FleetStatusCollector,
+        list_tenants: Callable[[Principal], Awaitable[Sequence[tenants_pb2.Tenant]]],
+    ) -> None:
+        self._list_tenants = list_tenants
         self._deps = deps
         self._collector = collector
 
@@ -100,7 +106,9 @@ class FleetService(fleet_pb2_grpc.FleetServiceServicer):
         # Lazy import: metrics are rarely used.
         from fairlead_controller.api.views.metrics import render_metrics
 
-        return fleet_pb2.GetMetricsResponse(text=await render_metrics(self._deps, await self._collector.collect()))
+        survey = await self._collector.collect()
+        tenants = await self._list_tenants(get_caller())
+        return fleet_pb2.GetMetricsResponse(text=await render_metrics(self._deps, survey, tenants))
 
     async def ConfirmFleet(
         self, request: fleet_pb2.ConfirmFleetRequest, context: Any

@@ -1,93 +1,62 @@
-"""The gRPC service for the fleet's registry. It is the only way to add images."""
+"""The gRPC service for the fleet's registry. `tenants.image_service` handles the calls of tenants' members."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import aclosing
 from typing import Any
 
-from fairlead.api.v1 import images_pb2
-from fairlead_controller.api import mutations
-from fairlead_controller.api.access import get_caller
-from fairlead_controller.api.actions.missing_images import NodeImageService
+from fairlead.api.v1 import images_pb2, images_pb2_grpc
+from fairlead_controller.api.actions.blob_uploads import MAX_CHUNK_BYTES, read_upload, validate_digest_count
+from fairlead_controller.api.actions.missing_images import NodeImages
 from fairlead_controller.api.actions.prune_images import delete_tags, describe_pruned, select_prunable
 from fairlead_controller.api.actions.running_images import describe_running_images, require_running_layer
-from fairlead_controller.api.actions.tenant_images import TenantImages, get_quota_bytes
 from fairlead_controller.api.actions.used_images import (
     UnknownImageUse,
     list_deleted_names,
     list_deletion_warnings,
     require_confirmed_fleet,
 )
-from fairlead_controller.api.actions.verify_image import hide_nodes, verify_image
+from fairlead_controller.api.actions.verify_image import verify_image
 from fairlead_controller.api.deadlines import compute_wait_timeout
 from fairlead_controller.api.dependencies import ApiDependencies
+from fairlead_controller.api.mutations import commit_event
 from fairlead_controller.api.resource_names import NODES, format_resource_name
-from fairlead_controller.api.views.messages import to_timestamp
+from fairlead_controller.api.views.image_messages import (
+    build_image_list,
+    build_image_message,
+    describe_added_image,
+    describe_deletion,
+)
 from fairlead_controller.images.image_names import list_names
-from fairlead_controller.model.fleet_image import FleetImage, ImageDeletion
-from fairlead_controller.model.tenant_images import count_image_bytes, format_image_prefix
+from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.plan.rollout.superseded_images import select_superseded
-from fairlead_wire.errors import Invalid, Unreachable
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import normalize_platform
 
-MAX_CHUNK_BYTES = 256 * 1024
-# The limit for one request. A release has about a hundred blobs.
-MAX_DIGESTS = 10_000
-# A client that is idle for this long has disconnected or hangs, and its upload occupies disk space.
-UPLOAD_IDLE_TIMEOUT_SECONDS = 60.0
 # A deletion waits this long for the search that its warnings need.
 WARNING_TIMEOUT_SECONDS = 5.0
-UPLOAD_ORDER_HINT = "Send the digest and size in the first message, then only data."
 
 
-class ImageService(NodeImageService):
-    """Lists, uploads and deletes the images in the fleet's registry. The base class handles images on nodes."""
+class ImageService(images_pb2_grpc.ImageServiceServicer):
+    """Lists, uploads and deletes the images in the fleet's registry, and prefetches images on nodes.
 
-    def __init__(self, deps: ApiDependencies) -> None:
-        super().__init__(deps)
-        self._tenants = TenantImages(deps)
+    `protect_blobs` keeps the members of tenants from deleting the blobs of an image that is being pushed.
+    """
+
+    def __init__(self, deps: ApiDependencies, protect_blobs: Callable[[Iterable[str]], None]) -> None:
+        self._deps = deps
+        self._protect_blobs = protect_blobs
+        self._node_images = NodeImages(deps)
 
     async def ListFleetImages(
         self, request: images_pb2.ListFleetImagesRequest, context: Any
     ) -> images_pb2.ListFleetImagesResponse:
-        """Return the fleet's images and the seed node of each zone, or only the images of a member's tenant."""
-        tenant = get_caller().tenant
-        prefix = format_image_prefix(tenant) if tenant else ""
-        images = self._deps.images
-        inventory = images.inventory
-        listed = {**inventory.tags, **(inventory.builds if request.show_builds else {})}
-        image_messages = [
-            _build_image_message(image, name in inventory.builds and name not in inventory.current_builds)
-            for name in sorted(listed)
-            if name.startswith(prefix)
-            for _, image in sorted(listed[name].items())
-        ]
-        response = images_pb2.ListFleetImagesResponse(
-            images=image_messages,
-            registry=images.registry,
-            stores_platforms=True,
-            lost_images=[
-                _build_image_message(image)
-                for name in sorted(images.lost)
-                if name.startswith(prefix)
-                for _, image in sorted(images.lost[name].items())
-                if request.show_builds or name in images.expected.tags
-            ],
-            refilling=any(name.startswith(prefix) for name in images.recovering),
-        )
-        if tenant is None:
-            response.size_bytes = images.size
-            response.seeds.extend(await self._list_zone_seeds())
-            return response
-        spec = await self._tenants.read_spec(tenant)
-        response.size_bytes = count_image_bytes(images.expected.tags, tenant)
-        response.quota_bytes = get_quota_bytes(spec, tenant)
-        runtimes = {spec.runtime, *(pool.runtime for pool in spec.pools.values())}
-        if "docker" in runtimes and images.registry:
-            response.pull_prefix = f"{images.registry}/"
+        """Return the fleet's images and the seed node of each zone."""
+        response = build_image_list(self._deps.images, request.show_builds)
+        response.size_bytes = self._deps.images.size
+        response.seeds.extend(await self._list_zone_seeds())
         return response
 
     async def _list_zone_seeds(self) -> list[images_pb2.ZoneSeed]:
@@ -116,15 +85,8 @@ class ImageService(NodeImageService):
         self, request: images_pb2.FindMissingBlobsRequest, context: Any
     ) -> images_pb2.FindMissingBlobsResponse:
         """Return the requested blob digests that the registry does not have."""
-        if len(request.digests) > MAX_DIGESTS:
-            raise Invalid(
-                f"The request has too many digests ({len(request.digests)}).",
-                f"Send at most {MAX_DIGESTS} per request.",
-            )
-        if tenant := get_caller().tenant:
-            to_upload = await self._tenants.find_missing_blobs(tenant, request.digests)
-            return images_pb2.FindMissingBlobsResponse(digests=to_upload)
-        self._tenants.protect_blobs(request.digests)
+        validate_digest_count(request.digests)
+        self._protect_blobs(request.digests)
         missing = await asyncio.to_thread(self._deps.images.find_missing_blobs, list(request.digests))
         return images_pb2.FindMissingBlobsResponse(digests=missing)
 
@@ -135,35 +97,18 @@ class ImageService(NodeImageService):
 
         No event is recorded, because the blob is invisible until `PutFleetImage` references it, which does record one.
         """
-        messages = aiter(requests)
-        first = await _read_upload_message(messages)
-        if first is None or first.WhichOneof("part") != "head":
-            raise Invalid("The first message of an upload must specify the blob's digest and size.", UPLOAD_ORDER_HINT)
-        head = first.head
-        if tenant := get_caller().tenant:
-            await self._tenants.add_blob(tenant, head.digest, head.size_bytes, _read_chunks(messages))
-        else:
-            self._tenants.protect_blobs([head.digest])
-            await self._deps.images.add_blob(head.digest, head.size_bytes, _read_chunks(messages))
+        digest, size, data = await read_upload(requests)
+        self._protect_blobs([digest])
+        await self._deps.images.add_blob(digest, size, data)
         return images_pb2.UploadBlobResponse()
 
     async def PutFleetImage(
         self, request: images_pb2.PutFleetImageRequest, context: Any
     ) -> images_pb2.PutFleetImageResponse:
         """Add an image to the registry, from its manifest and previously uploaded blobs."""
-        deleted: Sequence[str] = ()
-        if tenant := get_caller().tenant:
-            reference = str(parse_image_name(request.reference))
-            image, deleted = await self._tenants.put(tenant, reference, request.manifest)
-        else:
-            image = await self._deps.images.put(request.reference, request.manifest)
-        await self._record_event(
-            "image-added", f"Added image {image.reference} ({image.platform}, {image.digest}) to the fleet's registry."
-        )
-        if deleted:
-            message = f"Removed unused images to stay within the quota of tenant {tenant}: {', '.join(deleted)}."
-            await self._record_event("image-removed", message)
-        return images_pb2.PutFleetImageResponse(image=_build_image_message(image), deleted_references=deleted)
+        image = await self._deps.images.put(request.reference, request.manifest)
+        await commit_event(self._deps, "image-added", describe_added_image(image))
+        return images_pb2.PutFleetImageResponse(image=build_image_message(image))
 
     async def VerifyFleetImage(
         self, request: images_pb2.VerifyFleetImageRequest, context: Any
@@ -173,9 +118,6 @@ class ImageService(NodeImageService):
         `fairlead images push` sends only this request for an unchanged image, so the request counts as a push.
         """
         reference = str(parse_image_name(request.reference))
-        if tenant := get_caller().tenant:
-            await self._tenants.renew(tenant, reference)
-            return hide_nodes(await verify_image(self._deps, reference, tenant.cluster))
         await self._deps.images.renew(reference)
         return await verify_image(self._deps, reference)
 
@@ -184,18 +126,12 @@ class ImageService(NodeImageService):
     ) -> images_pb2.DeleteFleetImageResponse:
         """Delete an image from the registry and return the number of bytes freed."""
         reference = str(parse_image_name(request.reference))
-        platform = normalize_platform(request.platform)
-        deletion = ImageDeletion(reference, platform, request.force)
-        names: set[str] = set()
-        if tenant := get_caller().tenant:
-            result = await self._tenants.delete(tenant, deletion)
-        else:
-            names = list_deleted_names(self._deps, deletion)
-            result = await self._deps.images.delete(deletion)
-            builds = self._deps.images.expected.builds
-            names -= list_names({name: builds.get(name, {}) for name in result.kept_builds})
-        subject = f"{reference} ({platform})" if platform else reference
-        await self._record_event("image-removed", f"Removed image {subject} from the fleet's registry.")
+        deletion = ImageDeletion(reference, normalize_platform(request.platform), request.force)
+        names = list_deleted_names(self._deps.images.expected, deletion)
+        result = await self._deps.images.delete(deletion)
+        builds = self._deps.images.expected.builds
+        names -= list_names({name: builds.get(name, {}) for name in result.kept_builds})
+        await commit_event(self._deps, "image-removed", describe_deletion(deletion))
         warnings = await list_deletion_warnings(
             self._deps, names, compute_wait_timeout(context, WARNING_TIMEOUT_SECONDS)
         )
@@ -218,53 +154,21 @@ class ImageService(NodeImageService):
         if not request.dry_run:
             tags, freed_bytes = await delete_tags(self._deps, tags)
             if tags:
-                await self._record_event("image-removed", describe_pruned(tags))
-        messages = (_build_image_message(image) for images in tags.values() for _, image in sorted(images.items()))
+                await commit_event(self._deps, "image-removed", describe_pruned(tags))
+        messages = (build_image_message(image) for images in tags.values() for _, image in sorted(images.items()))
         return images_pb2.PruneFleetImagesResponse(images=messages, freed_bytes=freed_bytes)
 
-    async def _record_event(self, kind: str, message: str) -> None:
-        at = self._deps.clock.now()
-        await mutations.commit_change(
-            self._deps, lambda repositories: mutations.record_event(repositories, at, kind, message)
-        )
+    async def FindMissingImages(
+        self, request: images_pb2.FindMissingImagesRequest, context: Any
+    ) -> images_pb2.FindMissingImagesResponse:
+        """Return the images that each node is missing for a spec, and the nodes that cannot be queried."""
+        return await self._node_images.find_missing(request.source)
 
+    async def PrefetchImages(  # type: ignore[override]
+        self, request: images_pb2.PrefetchImagesRequest, context: Any
+    ) -> None:
+        """Pull the missing images for a spec on all nodes, and stream the progress.
 
-async def _read_chunks(messages: AsyncIterator[images_pb2.UploadBlobRequest]) -> AsyncIterator[bytes]:
-    """Yield the data chunks of a blob upload. Raises `Invalid` for a message without data or with too much."""
-    while (message := await _read_upload_message(messages)) is not None:
-        if message.WhichOneof("part") != "data":
-            raise Invalid(
-                "The upload has a message with no data. Every message after the first must contain data.",
-                UPLOAD_ORDER_HINT,
-            )
-        if len(message.data) > MAX_CHUNK_BYTES:
-            raise Invalid(
-                f"The upload chunk is too large ({len(message.data)} bytes).",
-                f"Send at most {MAX_CHUNK_BYTES} bytes per message.",
-            )
-        yield message.data
-
-
-async def _read_upload_message(
-    messages: AsyncIterator[images_pb2.UploadBlobRequest],
-) -> images_pb2.UploadBlobRequest | None:
-    """Return the next message of an upload, or None at its end. Raises `Unreachable` if the client stays idle."""
-    try:
-        async with asyncio.timeout(UPLOAD_IDLE_TIMEOUT_SECONDS):
-            return await anext(messages, None)
-    except TimeoutError:
-        raise Unreachable(
-            f"The upload timed out: no data received for {UPLOAD_IDLE_TIMEOUT_SECONDS:.0f} s.", "Upload the blob again."
-        ) from None
-
-
-def _build_image_message(image: FleetImage, is_superseded: bool = False) -> images_pb2.FleetImage:
-    return images_pb2.FleetImage(
-        reference=image.reference,
-        digest=image.digest,
-        image_id=image.image_id,
-        size_bytes=image.size,
-        create_time=to_timestamp(image.put_at),
-        platform=image.platform,
-        superseded=is_superseded,
-    )
+        The method writes to the stream instead of yielding, so that it is canceled when the client disconnects.
+        """
+        await self._node_images.prefetch(request.source, context.write)

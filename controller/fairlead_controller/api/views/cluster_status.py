@@ -33,6 +33,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, Clust
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Claim, Node, NodeRole
 from fairlead_controller.model.operation import Operation, OperationState
+from fairlead_controller.model.revision import Revision
 from fairlead_controller.model.security.settings import resolve_security
 from fairlead_controller.plan.desired.node_firewall import has_node_firewall
 from fairlead_controller.plan.desired.spec_images import list_revision_images
@@ -46,7 +47,6 @@ from fairlead_controller.plan.status.checks import BACKUP_CHECKS, run_checks
 from fairlead_controller.plan.status.component_concerns import has_unchecked_restored_addons
 from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.spec.inherited_protections import list_inherited_settings
-from fairlead_controller.store.port import Revision
 from fairlead_wire.display.component_counts import UNKNOWN
 from fairlead_wire.images.versions import read_image_versions
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject

@@ -64,6 +64,16 @@ class _FleetNodes:
         return {node.name: self.unreachable_since[node.id] for node in free_nodes if node.id in self.unreachable_since}
 
 
+@dataclass(frozen=True)
+class _FleetStatus:
+    """One collection. `views` is by cluster name, and `concerns` has the errors first."""
+
+    views: Mapping[str, ClusterView]
+    clusters: list[clusters_pb2.Cluster]
+    nodes: Mapping[str, _NodeStatus]
+    concerns: Sequence[Concern]
+
+
 class FleetStatusCollector:
     """Collects the status of all clusters and nodes, reusing the results for those that have not changed.
 
@@ -79,6 +89,21 @@ class FleetStatusCollector:
 
     async def collect(self) -> FleetSummary:
         """Return the current nodes, clusters, concerns and running operations of the fleet."""
+        status = await self._collect_status()
+        views = status.views
+        return FleetSummary(
+            {name: message for name, (message, _) in status.nodes.items()},
+            status.clusters,
+            [*map(build_concern_message, status.concerns)],
+            await self._summarize_running_operations(views),
+            {name: [*map(_convert_expiry, summarize_expiries(view.facts))] for name, view in views.items()},
+        )
+
+    async def list_concerns(self) -> Sequence[Concern]:
+        """Return the current concerns of all clusters, all nodes and the fleet, with the errors first."""
+        return (await self._collect_status()).concerns
+
+    async def _collect_status(self) -> _FleetStatus:
         clusters, nodes, claims, stored_last_seen = await self._deps.store.read(
             lambda repositories: (
                 repositories.clusters.all(),
@@ -102,14 +127,7 @@ class FleetStatusCollector:
             concerns += node_concerns
         concerns += run_checks(await load_fleet_facts(self._deps, fleet.find_unreachable_free_nodes()))
         concerns.sort(key=lambda concern: concern.warning)  # errors first
-
-        return FleetSummary(
-            {name: message for name, (message, _) in node_statuses.items()},
-            summaries,
-            [*map(build_concern_message, concerns)],
-            await self._summarize_running_operations(views),
-            {name: [*map(_convert_expiry, summarize_expiries(view.facts))] for name, view in views.items()},
-        )
+        return _FleetStatus(views, summaries, node_statuses, concerns)
 
     def get_snapshots(self, cluster: str) -> Sequence[SnapshotRecord]:
         """Return the snapshots of a cluster that were available at the latest collection, newest first."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from importlib.metadata import version
 
 from prometheus_client import CollectorRegistry, Metric, ProcessCollector, generate_latest
@@ -26,7 +25,6 @@ from fairlead_controller.api.views.controller_metrics import (
 )
 from fairlead_controller.api.views.credentials import collect_credential_metrics, load_credentials
 from fairlead_controller.api.views.fleet_ca import read_fleet_ca_summary
-from fairlead_controller.api.views.tenants import build_tenant, read_tenants
 from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.concurrency.offload import run_sized
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, NodeState
@@ -61,16 +59,16 @@ class _StaticCollector:
         return self.families
 
 
-async def render_metrics(deps: ApiDependencies, full_survey: FleetSummary) -> str:
-    """Render the metrics that the caller has access to in the Prometheus text format."""
+async def render_metrics(
+    deps: ApiDependencies, full_survey: FleetSummary, tenants: Sequence[tenants_pb2.Tenant]
+) -> str:
+    """Render the metrics that the caller has access to in the Prometheus text format. `tenants` are the caller's."""
     survey = full_survey.filter_by_clusters(get_caller().clusters)
     registry = CollectorRegistry()
     usages = {name: usage for name, node in survey.nodes.items() if (usage := deps.sessions.get_usage(node.id))}
     visible = {get_short_name(cluster.name) for cluster in survey.clusters}
     clusters = await deps.store.read(lambda repositories: repositories.clusters.all())
     volumes = {item.name: await load_volume_status(deps, item) for item in clusters if item.name in visible}
-    specs = await deps.store.read(partial(read_tenants, user=get_caller()))
-    tenants = [build_tenant(deps, scope, spec) for scope, spec in specs.items()]
     registry.register(_StaticCollector(collect_fleet_metrics(survey, usages, volumes, tenants)))
     if not get_caller().clusters:
         families = collect_controller_metrics(

@@ -11,9 +11,10 @@ from fairlead_controller.api.pagination import decode_numeric_page_token, encode
 from fairlead_controller.api.resource_names import CLUSTERS, build_not_found_error, parse_resource_name
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.operation import Operation, OperationKind
+from fairlead_controller.model.revision import Revision
 from fairlead_controller.plan.desired.helm_releases import omit_helm_release_files
 from fairlead_controller.plan.status.spec_changes import list_changed_paths
-from fairlead_controller.store.port import Repositories, Revision
+from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Missing
 from fairlead_wire.reasons import Reason
 

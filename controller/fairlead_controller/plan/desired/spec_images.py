@@ -11,6 +11,7 @@ from fairlead_controller.model.pools import list_runtimes
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.registry import ADDONS, list_addon_image_names, list_chart_image_names
 from fairlead_controller.plan.pod_runtimes import RUNTIMES
+from fairlead_wire.images.versions import KUBERNETES, read_image_versions
 
 
 def list_image_names(spec: ClusterConfig, addons: Collection[str], cluster: Cluster | None = None) -> frozenset[str]:
@@ -38,3 +39,9 @@ def list_revision_images(cluster: Cluster) -> dict[str, str]:
         return {}
     release = catalog.get_cluster_release(cluster)
     return {name: release.get_image(name) for name in sorted({*list_revision_image_names(cluster), catalog.RESTIC})}
+
+
+def list_cluster_versions(cluster: Cluster) -> dict[str, str]:
+    """Return the versions of Kubernetes and of the other programs that a cluster uses and that can be patched."""
+    kubernetes = cluster.spec.spec.kubernetes.removeprefix("v")
+    return {**read_image_versions(list_revision_images(cluster).values()), KUBERNETES: kubernetes}

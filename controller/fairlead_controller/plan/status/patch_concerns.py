@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.running_images import list_cluster_images
+from fairlead_controller.plan.desired.spec_images import list_cluster_versions
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts
-from fairlead_controller.plan.status.patch_check import list_cluster_versions
 from fairlead_wire.images.labels import KEY_LABEL
 from fairlead_wire.images.versions import find_newest_patch
 

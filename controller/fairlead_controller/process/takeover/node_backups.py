@@ -45,7 +45,7 @@ from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.store.sqlite import backup as sqlite_backup
 from fairlead_controller.wiring.config import ServeConfig
-from fairlead_wire.errors import FairleadError
+from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.protocol.copies import CONTROLLER_DIR, CopyName, parse_copy_names
 from fairlead_wire.protocol.endpoints import Endpoint
 from fairlead_wire.protocol.task import compute_digest
@@ -138,8 +138,8 @@ class NodeBackups:
         has_compared = self._compared_ids == self._dispatch.sessions.get_connected_ids()
         return replace(self._status, is_comparing=bool(self._state.restored_copy) and not has_compared)
 
-    async def back_up_now(self) -> str:
-        """Wait until a holder has a backup of the current database, and return the failure or an empty string.
+    async def back_up_now(self) -> None:
+        """Wait until a holder has a backup of the current database. Raises `Unreachable` if none gets one.
 
         One holder is enough, because a takeover finds the newest backup on any node.
         """
@@ -147,11 +147,14 @@ class NodeBackups:
         try:
             await asyncio.wait_for(self._next_round_ended.wait(), REQUEST_TIMEOUT_SECONDS)
         except TimeoutError:
-            return f"The backup did not finish within {REQUEST_TIMEOUT_SECONDS:.0f} s."
-        if self._status.failure or self._status.current_count:
-            return self._status.failure
-        failures = (backup.failure for backup in self._status.backups if backup.failure)
-        return next(failures, "No holder is connected, or a restore is not confirmed yet. Run `fairlead status`.")
+            raise Unreachable(f"The backup did not finish within {REQUEST_TIMEOUT_SECONDS:.0f} s.") from None
+        if self._status.failure:
+            raise Unreachable(self._status.failure)
+        if self._status.current_count:
+            return
+        if failure := next((backup.failure for backup in self._status.backups if backup.failure), ""):
+            raise Unreachable(failure)
+        raise Unreachable("No holder is connected, or a restore is not confirmed yet.", "Run `fairlead status`.")
 
     async def run(self) -> None:
         """Run rounds until canceled."""

@@ -13,7 +13,7 @@ _ROW_ID = 1
 
 
 class SqlAgentUpgrades(Repository):
-    """The SQL implementation of `port.AgentUpgradeRepository`."""
+    """Stores the latest agent upgrade."""
 
     def get(self) -> AgentUpgrade | None:
         row = self._session.get(AgentUpgradeRow, _ROW_ID)

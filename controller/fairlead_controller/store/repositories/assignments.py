@@ -15,9 +15,9 @@ from weakref import WeakValueDictionary
 from sqlalchemy import bindparam, literal
 from sqlmodel import Session, col, delete, select
 
+from fairlead_controller.store.assignment_version import AssignmentVersion
 from fairlead_controller.store.bulk import BulkInsert
 from fairlead_controller.store.encryption import ValueCipher
-from fairlead_controller.store.port import AssignmentVersion
 from fairlead_controller.store.repositories import assignment_parts as parts
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.table_cache import CachedTable, TableCacheView
@@ -57,7 +57,7 @@ _UNASSIGNED = _CachedAssignment(0, EMPTY_ASSIGNMENT)
 
 
 class SqlAssignments(Repository):
-    """The SQL implementation of `port.AssignmentRepository`, with an in-memory cache."""
+    """Stores the newest assignment of each node. Reads use an in-memory cache."""
 
     def __init__(self, session: Session, cipher: ValueCipher, cache_view: TableCacheView) -> None:
         super().__init__(session)
@@ -65,12 +65,14 @@ class SqlAssignments(Repository):
         self._cache = CachedTable(cache_view, session, "assignment", _load_cache_entries)
 
     def get(self, node_id: str) -> Assignment:
+        """Return the node's newest assignment, or an empty assignment with revision 0 if it has none."""
         entry = self._cache.get_values().get(node_id)
         if entry is None:
             return EMPTY_ASSIGNMENT
         return entry.decrypted or self.get_many([node_id])[node_id]
 
     def get_many(self, node_ids: Iterable[str]) -> Mapping[str, Assignment]:
+        """Return what `get` returns for each node, by node ID. Uncached assignments are read together."""
         cached = self._cache.get_values()
         entries = {node_id: cached.get(node_id, _UNASSIGNED) for node_id in node_ids}
         unread = [node_id for node_id, entry in entries.items() if entry.decrypted is None]
@@ -83,12 +85,14 @@ class SqlAssignments(Repository):
         return {node_id: _require_decrypted(entry) for node_id, entry in entries.items()}
 
     def get_version(self, node_id: str) -> AssignmentVersion:
+        """Return the version of the node's newest assignment, without decrypting it."""
         return self._cache.get_values().get(node_id, _UNASSIGNED)
 
     def put(self, node_id: str, assignment: Assignment) -> None:
         self.put_many({node_id: assignment})
 
     def put_many(self, assignments: Mapping[str, Assignment]) -> None:
+        """Store assignments by node ID. The number of statements does not depend on the number of nodes."""
         if not assignments:
             return
         entries = self._cache.prepare_write()

@@ -38,13 +38,14 @@ _SELECT_ENDS = select(
 
 
 class SqlAudit(Repository):
-    """The SQL implementation of `port.AuditRepository`."""
+    """Stores the append-only, hash-chained audit log."""
 
     def __init__(self, session: Session, cipher: ValueCipher) -> None:
         super().__init__(session)
         self._cipher = cipher
 
     def append(self, line: AuditLine, at: float) -> None:
+        """Append a line and set its time, number and hashes."""
         chain_end, highest_number = self._read_ends()
         previous = replace(chain_end, number=max(chain_end.number, highest_number))
         linked = link_line(replace(_clean_line(line), time=_format_time(at)), previous)
@@ -52,6 +53,7 @@ class SqlAudit(Repository):
         self._put_marker(_CHAIN_END_ID, _CHAIN_END_OWNER, linked)
 
     def list_page(self, principal: str = "", limit: int = 100, before: int = 0) -> tuple[AuditLine, ...]:
+        """Return the newest `limit` audit lines, oldest first. A nonzero `before` selects lower line numbers only."""
         query = (
             _select_by_principal(principal).where(col(AuditRow.number) < before)
             if before
@@ -64,13 +66,19 @@ class SqlAudit(Repository):
         return self._fetch_lines(query.order_by(col(AuditRow.number)).limit(limit))
 
     def get_chain_end(self) -> AuditLine:
+        """Return the number and hash of the last appended line, from their encrypted copy."""
         return self._read_ends()[0]
 
     def get_last_expired(self) -> AuditLine:
+        """Return the number and hash of the line after which the stored log starts, from their encrypted copy."""
         row = self._read_row(AuditEndRow, id=_LAST_EXPIRED_ID)
         return self._decrypt_marker(row.sealed if row else None, _LAST_EXPIRED_OWNER)
 
     def prune(self, before: float, min_count: int) -> int:
+        """Delete one batch of the lines from before that time, and return their number.
+
+        The newest `min_count` lines stay, and so does a batch with a break in its hash chain.
+        """
         verifier = ChainVerifier(self.get_last_expired())
         excess_count = self.get_chain_end().number - verifier.last.number - min_count
         if excess_count <= 0:

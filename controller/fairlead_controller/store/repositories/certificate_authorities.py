@@ -12,7 +12,7 @@ from fairlead_wire.errors import Refused
 
 
 class SqlCas(Repository):
-    """The SQL implementation of `port.CaRepository`."""
+    """Stores certificate authorities (CAs) and signing keys by scope and name. A scope is the fleet or a cluster."""
 
     def __init__(self, session: Session, cipher: ValueCipher) -> None:
         super().__init__(session)
@@ -23,6 +23,7 @@ class SqlCas(Repository):
         return None if row is None else self._decrypt_row(row)
 
     def list_scope(self, scope: str) -> tuple[CaRecord, ...]:
+        """Return all CAs and keys of a scope, sorted by name."""
         rows = self._read_rows(CaRow, ("name",), scope=scope)
         return tuple(map(self._decrypt_row, rows))
 
@@ -37,6 +38,7 @@ class SqlCas(Repository):
         self._put_row(CaRow(scope=scope, name=name, certificate=ca.certificate, sealed_key=encrypted_key))
 
     def remove(self, scope: str, name: str) -> None:
+        """Delete one CA or key, if it exists."""
         self._session.exec(delete(CaRow).where(col(CaRow.scope) == scope, col(CaRow.name) == name))
 
     def remove_scope(self, scope: str) -> None:

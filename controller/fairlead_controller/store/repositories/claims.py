@@ -19,7 +19,7 @@ _UPSERT = BulkInsert(ClaimRow, ("node_id", *_UPDATE_COLUMNS), _UPDATE_COLUMNS)
 
 
 class SqlClaims(Repository):
-    """The SQL implementation of `port.ClaimRepository`, with an in-memory cache."""
+    """Stores claims, each of which assigns one node to a cluster. Reads use an in-memory cache."""
 
     def __init__(self, session: Session, cache_view: TableCacheView) -> None:
         super().__init__(session)

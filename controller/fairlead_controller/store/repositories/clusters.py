@@ -13,8 +13,8 @@ from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ImagePins
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.phased_operation import PhasedOperation
+from fairlead_controller.model.revision import Revision, RevisionSummary
 from fairlead_controller.model.rolling_operation import RollingOperation
-from fairlead_controller.store.port import Revision, RevisionSummary
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.repositories.revision_files import RevisionFiles
 from fairlead_controller.store.repositories.tenant_usage import SqlTenantUsage
@@ -28,13 +28,14 @@ _ROLLING: TypeAdapter[RollingOperation | None] = TypeAdapter(RollingOperation | 
 
 
 class SqlClusters(Repository):
-    """The SQL implementation of `port.ClusterRepository`."""
+    """Stores clusters and the accepted revisions of their specs. Expiry leaves gaps in the revision numbers."""
 
     def __init__(self, session: Session, files: RevisionFiles) -> None:
         super().__init__(session)
         self._files = files
 
     def get(self, name: str, revision: int = 0) -> Cluster | None:
+        """Return the cluster at the given revision, or at its newest revision for 0."""
         row = self._read_row(ClusterRow, name=name)
         revision_row = None if row is None else self._read_revision(row, revision)
         return None if row is None or revision_row is None else self._rows_to_cluster(row, revision_row)
@@ -46,6 +47,7 @@ class SqlClusters(Repository):
         )
 
     def get_revision(self, name: str, number: int = 0) -> Revision | None:
+        """Return the given revision of the cluster's spec, or the newest revision for 0."""
         row = self._read_row(ClusterRow, name=name)
         revision_row = None if row is None else self._read_revision(row, number)
         if row is None or revision_row is None:
@@ -72,6 +74,10 @@ class SqlClusters(Repository):
         edition: Edition = LATEST_EDITION,
         born_secure: bool = False,
     ) -> Cluster:
+        """Store the spec as the cluster's next revision and return the cluster.
+
+        A new cluster starts at revision 1. `born_secure` is ignored for an existing cluster.
+        """
         row = self._session.get(ClusterRow, spec.name) or ClusterRow(
             name=spec.name,
             revision=0,
@@ -99,6 +105,7 @@ class SqlClusters(Repository):
         return self._rows_to_cluster(row, revision_row)
 
     def list_revisions(self, name: str) -> list[RevisionSummary]:
+        """Return the cluster's stored revisions, newest first, without reading their files."""
         query = select(RevisionRow.number, RevisionRow.accepted_at, RevisionRow.spec_json, RevisionRow.image_pins_json)
         rows = self._session.exec(query.where(RevisionRow.cluster == name).order_by(col(RevisionRow.number).desc()))
         return [
@@ -107,16 +114,19 @@ class SqlClusters(Repository):
         ]
 
     def remove_revisions(self, name: str, numbers: Collection[int]) -> None:
+        """Delete earlier revisions, and the files that no other revision has."""
         for number in numbers:
             self._session.exec(delete(RevisionRow).filter_by(cluster=name, number=number))
         if numbers:
             self._files.remove_unused_parts(name)
 
     def list_unconverted_revisions(self) -> Sequence[tuple[str, int]]:
+        """Return the cluster and number of each revision that has its own copy of all files, as up to 0.3.0."""
         has_own_files = col(RevisionRow.sealed_files).is_not(None) | (col(RevisionRow.files_json) != "{}")
         return self._session.exec(select(RevisionRow.cluster, RevisionRow.number).where(has_own_files)).all()
 
     def convert_revision(self, name: str, number: int) -> None:
+        """Store a revision's files as shared parts, if the revision still exists."""
         if row := self._session.get(RevisionRow, (name, number)):
             self._files.write(row, self._files.read(row))
 

@@ -18,18 +18,21 @@ _INSERT = BulkInsert(EventRow, ("at", "kind", "message", "cluster", "node", "com
 
 
 class SqlEvents(Repository):
-    """The SQL implementation of `port.EventRepository`."""
+    """Stores the event log."""
 
     def append(self, event: Event, at: float) -> Event:
+        """Append an event and return it with its ID and time set."""
         return replace(event, id=self.append_many([event], at)[0], at=at)
 
     def append_many(self, events: Iterable[Event], at: float) -> list[int]:
+        """Append events in order and return their IDs."""
         rows = [_event_to_row(event, at) for event in events]
         return _INSERT.execute_returning_ids(self._session.connection(), rows)
 
     def list_page(
         self, cluster: str = "", node: str = "", limit: int = 100, before_id: int = 0, only: EventFilter = ALL_EVENTS
     ) -> tuple[Event, ...]:
+        """Return the newest `limit` matching events, oldest first. A nonzero `before_id` selects older events only."""
         query = _select_events(cluster, node, only)
         if before_id:
             query = query.where(col(EventRow.id) < before_id)
@@ -43,6 +46,7 @@ class SqlEvents(Repository):
         return tuple(map(_row_to_event, self._session.exec(query.order_by(col(EventRow.id)).limit(limit))))
 
     def list_for_component(self, node: str, component: str, limit: int = 200) -> tuple[Event, ...]:
+        """Return the newest events about a component on a node or about the node itself, newest first."""
         query = _select_events("", node).where(col(EventRow.component).in_(("", component)))
         return tuple(map(_row_to_event, self._session.exec(query.order_by(col(EventRow.id).desc()).limit(limit))))
 
@@ -54,11 +58,13 @@ class SqlEvents(Repository):
         return self._session.exec(select(func.max(EventRow.id))).first() or 0
 
     def list_newest_ids_of_nodes(self, kind: str) -> list[int]:
+        """Return the ID of each enrolled node's newest event of this kind."""
         is_match = (col(EventRow.kind) == kind) & col(EventRow.node).in_(select(NodeRow.name))
         query = select(func.max(EventRow.id)).where(is_match).group_by(EventRow.node)
         return [event_id for event_id in self._session.exec(query) if event_id]
 
     def prune(self, before: float, max_count: int, kept_ids: Collection[int] = ()) -> int:
+        """Delete the events from before that time or beyond the newest `max_count`, and return their number."""
         return self._prune_log(EventRow, before, max_count, col(EventRow.id).not_in(kept_ids))
 
 

@@ -8,7 +8,7 @@ from fairlead_controller.store.tables import ExpiryClockRow
 
 
 class SqlExpiryClock(Repository):
-    """The SQL implementation of `port.ExpiryClockRepository`."""
+    """Stores the clock by which history expires."""
 
     def get(self) -> ExpiryClock:
         row = self._read_row(ExpiryClockRow, id=1)

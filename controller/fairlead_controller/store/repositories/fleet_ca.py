@@ -17,7 +17,7 @@ _DELETE_BATCH_SIZE = 500
 
 
 class SqlFleetCa(Repository):
-    """The SQL implementation of `port.FleetCaRepository`."""
+    """Stores the latest fleet CA rotation, and the nodes and users that it tracks."""
 
     def get_rotation(self) -> FleetCaRotation | None:
         row = self._session.get(FleetCaRotationRow, _ROW_ID)

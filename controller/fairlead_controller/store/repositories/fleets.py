@@ -18,7 +18,7 @@ _DELETE_BATCH_SIZE = 500
 
 
 class SqlFleets(Repository):
-    """The SQL implementation of `port.FleetRepository`."""
+    """Stores the single fleet record."""
 
     def get(self) -> FleetRecord | None:
         row = self._read_row(FleetRow, row=_ROW_ID)
@@ -51,6 +51,7 @@ class SqlFleets(Repository):
         )
 
     def get_node_endpoints(self) -> dict[str, tuple[str, ...]]:
+        """Return the controller addresses that each agent last reported as saved, by node ID."""
         rows = self._session.exec(select(NodeEndpointsRow.node_id, NodeEndpointsRow.addresses))
         return {node_id: tuple(addresses.split()) for node_id, addresses in rows}
 

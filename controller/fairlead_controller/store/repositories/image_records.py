@@ -16,7 +16,7 @@ _IMAGES: TypeAdapter[PlatformImages] = TypeAdapter(PlatformImages)
 
 
 class SqlImageRecords(Repository):
-    """The SQL implementation of `port.ImageRecordRepository`."""
+    """Stores the list of the images in the fleet's registry."""
 
     def all(self) -> TaggedImages:
         return {row.reference: _IMAGES.validate_json(row.record_json) for row in self._read_rows(ImageRecordRow)}
@@ -28,9 +28,11 @@ class SqlImageRecords(Repository):
         self._session.exec(delete(ImageRecordRow).where(col(ImageRecordRow.reference) == reference))
 
     def list_deleted(self) -> Mapping[str, float]:
+        """Return the Unix time at which each deletion of a tag was stored, by reference and oldest first."""
         return {row.id: row.deleted_at for row in self._read_rows(DeletedImageTagRow, ("position",))}
 
     def put_deleted(self, references: Sequence[str], at: float) -> None:
+        """Replace the list of deleted tags. Existing entries keep their time and order."""
         positions = {row.id: row.position for row in self._read_rows(DeletedImageTagRow)}
         self._delete_by_id(DeletedImageTagRow, positions.keys() - set(references))
         added = (reference for reference in references if reference not in positions)
@@ -39,6 +41,7 @@ class SqlImageRecords(Repository):
         self._upsert_rows(DeletedImageTagRow, rows, ("position", "deleted_at"))
 
     def read_digest(self) -> str:
+        """Return a digest that changes with any record, or "" if there is no record."""
         records = "".join(row.record_json for row in self._read_rows(ImageRecordRow, ("reference",)))
         if last_deletion := self._session.exec(select(func.max(DeletedImageTagRow.position))).one():
             records += str(last_deletion)

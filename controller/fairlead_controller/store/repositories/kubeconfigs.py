@@ -13,9 +13,10 @@ from fairlead_wire.protocol.task import to_canonical_json
 
 
 class SqlKubeconfigs(Repository):
-    """The SQL implementation of `port.KubeconfigRepository`."""
+    """Stores the records of issued static kubeconfigs."""
 
     def add(self, record: IssuedKubeconfig) -> None:
+        """Store a record and delete expired ones. Above `MAX_RECORDS_PER_REQUESTER`, delete the first to expire."""
         columns = {name: value for name, value in vars(record).items() if name != "groups"}
         self._put_row(KubeconfigRow(**columns, groups_json=to_canonical_json(list(record.groups))))
         self._session.exec(delete(KubeconfigRow).where(col(KubeconfigRow.expires_at) <= record.issued_at))
@@ -28,6 +29,7 @@ class SqlKubeconfigs(Repository):
         self._session.exec(delete(KubeconfigRow).where(col(KubeconfigRow.serial).in_(excess)))
 
     def list_unexpired(self, now: float, cluster: str = "") -> tuple[IssuedKubeconfig, ...]:
+        """Return the records of one cluster, or of all clusters, newest first. Their CA may have been dropped."""
         query = (
             select(KubeconfigRow)
             .where(KubeconfigRow.expires_at > now)

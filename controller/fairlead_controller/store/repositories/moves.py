@@ -25,9 +25,10 @@ _INSERT = BulkInsert(
 
 
 class SqlMoves(Repository):
-    """The SQL implementation of `port.MoveRepository`."""
+    """Stores the planned changes on nodes (moves) that each cluster operation started."""
 
     def record(self, cluster: str, operation_id: str, moves: Iterable[Move], at: float) -> None:
+        """Store the planned changes on nodes that an operation started at Unix time `at`."""
         _INSERT.execute(self._session.connection(), [_move_to_row(cluster, operation_id, move, at) for move in moves])
 
     def list_for_operation(self, operation_id: str) -> tuple[Move, ...]:
@@ -35,6 +36,10 @@ class SqlMoves(Repository):
         return tuple(map(_row_to_move, self._session.exec(query)))
 
     def prune(self, before: float, max_count: int) -> int:
+        """Delete the moves from before that time or beyond the newest `max_count`, and return their number.
+
+        The moves of running operations stay.
+        """
         running = select(OperationRow.id).where(OperationRow.state == OperationState.RUNNING.value)
         return self._prune_log(MoveRow, before, max_count, col(MoveRow.operation_id).not_in(running))
 

@@ -34,7 +34,7 @@ _SELECT_NAME_OWNERS = select(NodeRow.name, NodeRow.id).where(col(NodeRow.name).i
 
 
 class SqlNodes(Repository):
-    """The SQL implementation of `port.NodeRepository`, with an in-memory cache."""
+    """Stores the enrolled nodes, with their last-seen times and session epochs. Reads use an in-memory cache."""
 
     def __init__(self, session: Session, cache_view: TableCacheView) -> None:
         super().__init__(session)
@@ -52,11 +52,13 @@ class SqlNodes(Repository):
         return None if row is None else _row_to_node(row)
 
     def get_by_token_and_key(self, token_id: str, key_digest: str) -> Node | None:
+        """Return the node that enrolled with this join token and key, or None."""
         query = select(NodeRow).where(NodeRow.key_digest == key_digest, NodeRow.token_id == token_id)
         row = self._session.connection().execute(query).first()
         return None if row is None else _row_to_node(row)
 
     def all(self) -> tuple[Node, ...]:
+        """Return all nodes, sorted by name."""
         return self._nodes.get_sorted(lambda node: node.name)
 
     def put(self, node: Node) -> None:
@@ -73,12 +75,14 @@ class SqlNodes(Repository):
         cached.update((row.id, _row_to_node(row)) for row in rows)
 
     def remove(self, node_id: str) -> None:
+        """Delete a node with its last-seen time and session epoch. The node must not have a claim."""
         nodes = self._nodes.prepare_write()
         self._session.exec(delete(PresenceRow).where(col(PresenceRow.node_id) == node_id))
         self._session.exec(delete(NodeRow).where(col(NodeRow.id) == node_id))
         nodes.pop(node_id, None)
 
     def add_forgotten(self, node: ForgottenNode) -> None:
+        """Record that a node was forgotten. The oldest records beyond a limit are deleted."""
         # Older records are deleted first, so that a wrong clock cannot displace the new one.
         obsolete = [node.id, *(old.id for old in self.list_forgotten()[MAX_FORGOTTEN_NODES - 1 :])]
         self._session.exec(delete(RemovedNodeRow).where(col(RemovedNodeRow.id).in_(obsolete)))
@@ -91,6 +95,7 @@ class SqlNodes(Repository):
         return self._read_row(RemovedNodeRow, id=node_id) is not None
 
     def list_forgotten(self) -> tuple[ForgottenNode, ...]:
+        """Return the forgotten nodes, newest first."""
         rows = self._session.connection().execute(
             select(RemovedNodeRow).order_by(col(RemovedNodeRow.removed_at).desc())
         )
@@ -104,6 +109,7 @@ class SqlNodes(Repository):
         _SET_LAST_SEEN.execute(self._session.connection(), [(node_id, 0, at) for node_id, at in last_seen.items()])
 
     def start_sessions(self, node_ids: Sequence[str], at: float) -> list[int]:
+        """Mark the nodes as seen, and return a new session number for each entry. A node's numbers start at 1."""
         connection = self._session.connection()
         epochs = []
         newest: dict[str, int] = dict(connection.execute(_SELECT_EPOCHS, {"nodes": list(node_ids)}).all())

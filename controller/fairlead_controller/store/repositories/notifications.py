@@ -17,7 +17,7 @@ _STATE_ROW = 2
 
 
 class SqlNotifications(Repository):
-    """The SQL implementation of `port.NotificationRepository`."""
+    """Stores the notification settings and the record of sent messages."""
 
     def __init__(self, session: Session, cipher: ValueCipher) -> None:
         super().__init__(session)

@@ -29,7 +29,7 @@ _SELECT_BY_NODES = (
 
 
 class SqlObservations(Repository):
-    """The SQL implementation of `port.ObservationRepository`."""
+    """Stores the latest observations of each node."""
 
     def list_for_node(self, node_id: str) -> tuple[Observation, ...]:
         return tuple(self.list_for_nodes([node_id])[node_id])
@@ -42,6 +42,7 @@ class SqlObservations(Repository):
         return observations
 
     def put(self, node_id: str, observations: Iterable[Observation]) -> None:
+        """Store a node's status reports, keeping only the newest one for each item, such as a container."""
         self.put_many({node_id: observations})
 
     def put_many(self, by_node: Mapping[str, Iterable[Observation]]) -> None:
@@ -53,6 +54,7 @@ class SqlObservations(Repository):
         _UPSERT.execute(self._session.connection(), list(newest.values()))
 
     def clear(self, node_id: str) -> None:
+        """Delete all stored status reports of a node."""
         self.clear_many([node_id])
 
     def clear_many(self, node_ids: Collection[str]) -> None:

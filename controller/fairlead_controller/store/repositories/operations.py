@@ -7,8 +7,13 @@ from collections.abc import Iterable, Sequence
 from pydantic import TypeAdapter
 from sqlmodel import and_, col, or_, select
 
-from fairlead_controller.model.operation import AutomaticUndo, Operation, OperationKind, OperationState
-from fairlead_controller.store.port import RECENT_OPERATIONS
+from fairlead_controller.model.operation import (
+    RECENT_OPERATIONS,
+    AutomaticUndo,
+    Operation,
+    OperationKind,
+    OperationState,
+)
 from fairlead_controller.store.repositories.base import Repository
 from fairlead_controller.store.tables import NodeRow, OperationRow
 from fairlead_wire.util.storable_text import clean_text
@@ -17,7 +22,7 @@ _UNDO: TypeAdapter[AutomaticUndo | None] = TypeAdapter(AutomaticUndo | None)
 
 
 class SqlOperations(Repository):
-    """The SQL implementation of `port.OperationRepository`."""
+    """Stores running and finished operations."""
 
     def add(self, operation: Operation) -> None:
         self._session.add(_operation_to_row(operation))
@@ -35,13 +40,16 @@ class SqlOperations(Repository):
         return None if row is None or not request_id else _row_to_operation(row)
 
     def get_running(self, cluster: str) -> Operation | None:
+        """Return the cluster's first running operation in the order of `list_running`, or None."""
         return next(iter(self.list_running(cluster)), None)
 
     def list_running(self, cluster: str) -> tuple[Operation, ...]:
+        """Return the cluster's running operations: the apply or deletion first, then node operations, newest first."""
         rows = self._read_rows(OperationRow, ("-created_at",), cluster=cluster, state=OperationState.RUNNING.value)
         return tuple(map(_row_to_operation, sorted(rows, key=lambda row: row.node != "")))
 
     def get_newest_for_node(self, node: str) -> Operation | None:
+        """Return the latest removal or replacement of a node with this name, or None."""
         query = select(OperationRow).where(OperationRow.node == node)
         row = self._session.exec(query.order_by(col(OperationRow.created_at).desc()).limit(1)).first()
         return None if row is None else _row_to_operation(row)
@@ -55,6 +63,11 @@ class SqlOperations(Repository):
         among: Sequence[str] = (),
         state: str = "",
     ) -> tuple[Operation, ...]:
+        """Return a page of operations, newest first.
+
+        `before` and `last` are the creation time and ID of the previous page's last operation. A `before` of 0 selects
+        the first page. `among` limits the result to those clusters.
+        """
         query = select(OperationRow)
         if cluster:
             query = query.where(OperationRow.cluster == cluster)
@@ -70,9 +83,11 @@ class SqlOperations(Repository):
         return tuple(map(_row_to_operation, self._session.exec(ordered)))
 
     def list_cluster_names(self) -> set[str]:
+        """Return the names of the clusters that have operations, including deleted clusters."""
         return set(self._session.exec(select(OperationRow.cluster).distinct()))
 
     def list_nodes_with_failed_replacement(self) -> set[str]:
+        """Return the names of the nodes that a failed operation was replacing with a node that still exists."""
         failed = select(OperationRow.node).where(OperationRow.state == OperationState.FAILED.value)
         return set(self._session.exec(failed.where(col(OperationRow.successor).in_(select(NodeRow.name)))))
 

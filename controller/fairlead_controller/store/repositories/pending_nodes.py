@@ -10,13 +10,14 @@ from fairlead_controller.store.tables import WaitingServerRow
 
 
 class SqlWaitingServers(Repository):
-    """The SQL implementation of `port.WaitingServerRepository`."""
+    """Stores the servers that wait for approval to enroll, and those that were rejected."""
 
     def get(self, key_digest: str) -> WaitingServer | None:
         row = self._session.get(WaitingServerRow, key_digest)
         return None if row is None else _row_to_server(row)
 
     def all(self) -> tuple[WaitingServer, ...]:
+        """Return all waiting and rejected servers, longest waiting first."""
         query = select(WaitingServerRow).order_by(col(WaitingServerRow.since), col(WaitingServerRow.key_digest))
         return tuple(map(_row_to_server, self._session.exec(query)))
 
@@ -37,6 +38,7 @@ class SqlWaitingServers(Repository):
         self._session.exec(delete(WaitingServerRow).where(col(WaitingServerRow.key_digest) == key_digest))
 
     def prune(self, before: float) -> int:
+        """Delete the servers whose last request was before that time, and return their number."""
         statement = delete(WaitingServerRow).where(col(WaitingServerRow.asked_at) < before)
         return int(self._session.exec(statement).rowcount)
 

@@ -19,7 +19,7 @@ _PROXY_OWNER = "proxy"
 
 
 class SqlRegistries(Repository):
-    """The SQL implementation of `port.RegistryRepository`."""
+    """Stores the settings of external image registries, and the HTTP proxy through which nodes reach them."""
 
     def __init__(self, session: Session, cipher: ValueCipher) -> None:
         super().__init__(session)
@@ -30,6 +30,7 @@ class SqlRegistries(Repository):
         return None if row is None else self._row_to_registry(row)
 
     def all(self) -> tuple[UpstreamRegistry, ...]:
+        """Return all registries, sorted by host."""
         return tuple(map(self._row_to_registry, self._read_rows(RegistryRow, ("host",))))
 
     def put(self, registry: UpstreamRegistry) -> None:
@@ -46,6 +47,7 @@ class SqlRegistries(Repository):
         )
 
     def remove(self, host: str) -> bool:
+        """Delete a registry and return whether it existed."""
         return self._delete_if_present(self._session.get(RegistryRow, host))
 
     def get_proxy(self) -> FleetProxy | None:
@@ -58,6 +60,7 @@ class SqlRegistries(Repository):
         )
 
     def get_node_proxy(self) -> ProxySettings | None:
+        """Return the proxy as nodes receive it, with the complete bypass list."""
         if (proxy := self.get_proxy()) is None:
             return None
         fleet = SqlFleets(self._session).get()
@@ -76,6 +79,7 @@ class SqlRegistries(Repository):
         )
 
     def remove_proxy(self) -> bool:
+        """Delete the proxy and return whether it existed."""
         return self._delete_if_present(self._session.get(ProxyRow, _PROXY_ROW_ID))
 
     def _delete_if_present(self, row: RegistryRow | ProxyRow | None) -> bool:

@@ -20,7 +20,7 @@ _DRILL_ROW = 2
 
 
 class SqlS3Settings(Repository):
-    """The SQL implementation of `port.S3SettingsRepository`."""
+    """Stores the fleet's S3 storage settings."""
 
     def __init__(self, session: Session, cipher: ValueCipher) -> None:
         super().__init__(session)
@@ -36,6 +36,7 @@ class SqlS3Settings(Repository):
         self._session.exec(delete(S3SettingsRow).where(col(S3SettingsRow.row) == _ROW))
 
     def get_drill_source(self) -> S3Settings | None:
+        """Return a drill's read-only access to the original's storage. `get` hides it from everything that uploads."""
         return self._read_settings(_DRILL_ROW)
 
     def put_drill_source(self, settings: S3Settings) -> None:

@@ -13,7 +13,7 @@ _RECORD = TypeAdapter(SnapshotRecord)
 
 
 class SqlSnapshots(Repository):
-    """The SQL implementation of `port.SnapshotRepository`."""
+    """Stores the records of etcd snapshots. Only `list_deleted` returns records that are marked as deleted."""
 
     def get(self, name: str) -> SnapshotRecord | None:
         row = self._read_row(SnapshotRow, name=name)
@@ -21,9 +21,11 @@ class SqlSnapshots(Repository):
         return None if record is None or record.is_deleted else record
 
     def all(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        """Return the snapshots of one cluster, or of all clusters, newest first."""
         return tuple(record for record in self._list_records(cluster) if not record.is_deleted)
 
     def list_deleted(self, cluster: str = "") -> tuple[SnapshotRecord, ...]:
+        """Return the deleted snapshots that still have copies, of one cluster or of all clusters."""
         return tuple(record for record in self._list_records(cluster) if record.is_deleted)
 
     def _list_records(self, cluster: str) -> tuple[SnapshotRecord, ...]:

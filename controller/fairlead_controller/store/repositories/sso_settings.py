@@ -16,7 +16,7 @@ _OWNER = "sso-settings"
 
 
 class SqlSsoSettings(Repository):
-    """The SQL implementation of `port.SsoSettingsRepository`."""
+    """Stores the fleet's single sign-on settings."""
 
     def __init__(self, session: Session, cipher: ValueCipher) -> None:
         super().__init__(session)

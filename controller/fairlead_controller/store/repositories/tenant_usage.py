@@ -13,15 +13,17 @@ from fairlead_controller.store.tables import Row, TenantRecordRow, TenantUsageRo
 
 
 class SqlTenantUsage(Repository):
-    """The SQL implementation of `port.TenantUsageRepository`."""
+    """Stores the usage histories of tenants. Removing a tenant from its cluster's spec marks its record as deleted."""
 
     def list_records(self) -> list[TenantRecord]:
+        """Return the records of all tenants, including deleted ones."""
         return [
             TenantRecord(row.id, row.cluster, row.name, row.first_seen_at, row.last_seen_at, row.is_deleted)
             for row in self._read_rows(TenantRecordRow, ("id",))
         ]
 
     def mark_seen(self, cluster: str, names: Collection[str], at: float) -> dict[str, TenantRecord]:
+        """Store an attempt to sample tenants, and return their records by name. A new tenant gets a record."""
         known = {row.name: row for row in self._read_rows(TenantRecordRow, cluster=cluster, is_deleted=False)}
         last_id = self._session.exec(select(func.max(TenantRecordRow.id))).one() or 0
         records = {}
@@ -54,6 +56,7 @@ class SqlTenantUsage(Repository):
         )
 
     def list_days(self, days: range, tenant_ids: Collection[int]) -> list[DailyUsage]:
+        """Return the stored totals of some tenants on some days."""
         table = Row.metadata.tables[str(TenantUsageRow.__tablename__)]
         query = table.select().where(
             table.c.day >= days.start, table.c.day < days.stop, table.c.tenant_id.in_(list(tenant_ids))
@@ -69,6 +72,7 @@ class SqlTenantUsage(Repository):
         ]
 
     def put_days(self, usages: Iterable[DailyUsage]) -> None:
+        """Insert or replace totals."""
         rows = (
             {"day": item.day, "tenant_id": item.tenant_id, "counted_until": item.counted_until, **item.totals._asdict()}
             for item in usages
@@ -76,6 +80,7 @@ class SqlTenantUsage(Repository):
         self._upsert_rows(TenantUsageRow, rows, ("counted_until", *UsageTotals._fields))
 
     def prune(self, first_day: int) -> int:
+        """Delete the totals before a day and the tenants that were deleted before it, and return their number."""
         connection = self._session.connection()
         count = connection.execute(delete(TenantUsageRow).where(col(TenantUsageRow.day) < first_day)).rowcount
         # A new record can get the ID of a deleted one, so a record is kept while it has any total.

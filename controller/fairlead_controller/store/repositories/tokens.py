@@ -16,7 +16,7 @@ REJOIN_HINT = "Run `fairlead token create` to create a new join token."
 
 
 class SqlTokens(Repository):
-    """The SQL implementation of `port.TokenRepository`."""
+    """Stores join tokens."""
 
     def add(self, token: TokenRecord) -> None:
         self._session.add(_token_to_row(token))
@@ -31,6 +31,7 @@ class SqlTokens(Repository):
         return None if row is None else _row_to_token(row)
 
     def all(self) -> tuple[TokenRecord, ...]:
+        """Return all join tokens, newest first."""
         return tuple(map(_row_to_token, self._read_rows(TokenRow, ("-created_at", "id"))))
 
     def use(self, token_id: str, node_id: str, at: float) -> None:
@@ -62,6 +63,7 @@ class SqlTokens(Repository):
         self._session.flush()
 
     def prune(self, before: float) -> int:
+        """Delete the tokens that expired before that time and that no server refers to. Return their number."""
         return self._delete_matching(
             TokenRow,
             col(TokenRow.expires_at) < before,

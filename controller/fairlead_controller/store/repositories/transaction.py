@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from sqlmodel import Session
 
-from fairlead_controller.store import port
 from fairlead_controller.store.encryption import ValueCipher
 from fairlead_controller.store.repositories.agent_upgrades import SqlAgentUpgrades
 from fairlead_controller.store.repositories.assignments import SqlAssignments
@@ -36,36 +35,36 @@ from fairlead_controller.store.repositories.volume_operations import SqlVolumeOp
 from fairlead_controller.store.table_cache import TableCache, TableCacheView
 
 
-class SqlRepositories:
-    """All SQL repositories on one database session. Implements `port.Repositories`."""
+class Repositories:
+    """The repositories that share one transaction."""
 
     def __init__(self, session: Session, cipher: ValueCipher, table_cache: TableCache) -> None:
         cache_view = TableCacheView(session, table_cache)
-        self.fleets: port.FleetRepository = SqlFleets(session)
-        self.cas: port.CaRepository = SqlCas(session, cipher)
-        self.fleet_ca: port.FleetCaRepository = SqlFleetCa(session)
-        self.nodes: port.NodeRepository = SqlNodes(session, cache_view)
-        self.tokens: port.TokenRepository = SqlTokens(session)
-        self.waiting: port.WaitingServerRepository = SqlWaitingServers(session)
+        self.fleets = SqlFleets(session)
+        self.cas = SqlCas(session, cipher)
+        self.fleet_ca = SqlFleetCa(session)
+        self.nodes = SqlNodes(session, cache_view)
+        self.tokens = SqlTokens(session)
+        self.waiting = SqlWaitingServers(session)
         revision_files = RevisionFiles(session, cipher, table_cache.revision_files)
-        self.clusters: port.ClusterRepository = SqlClusters(session, revision_files)
-        self.expiry_clock: port.ExpiryClockRepository = SqlExpiryClock(session)
-        self.claims: port.ClaimRepository = SqlClaims(session, cache_view)
-        self.assignments: port.AssignmentRepository = SqlAssignments(session, cipher, cache_view)
-        self.observations: port.ObservationRepository = SqlObservations(session)
-        self.operations: port.OperationRepository = SqlOperations(session)
-        self.moves: port.MoveRepository = SqlMoves(session)
-        self.events: port.EventRepository = SqlEvents(session)
-        self.registries: port.RegistryRepository = SqlRegistries(session, cipher)
-        self.users: port.UserRepository = SqlUsers(session)
-        self.web_sessions: port.WebSessionRepository = SqlWebSessions(session)
-        self.kubeconfigs: port.KubeconfigRepository = SqlKubeconfigs(session)
-        self.tenant_usage: port.TenantUsageRepository = SqlTenantUsage(session)
-        self.audit: port.AuditRepository = SqlAudit(session, cipher)
-        self.snapshots: port.SnapshotRepository = SqlSnapshots(session)
-        self.s3_settings: port.S3SettingsRepository = SqlS3Settings(session, cipher)
-        self.sso_settings: port.SsoSettingsRepository = SqlSsoSettings(session, cipher)
-        self.notifications: port.NotificationRepository = SqlNotifications(session, cipher)
-        self.image_records: port.ImageRecordRepository = SqlImageRecords(session)
-        self.agent_upgrades: port.AgentUpgradeRepository = SqlAgentUpgrades(session)
-        self.volume_operations: port.VolumeOperationRepository = SqlVolumeOperations(session)
+        self.clusters = SqlClusters(session, revision_files)
+        self.expiry_clock = SqlExpiryClock(session)
+        self.claims = SqlClaims(session, cache_view)
+        self.assignments = SqlAssignments(session, cipher, cache_view)
+        self.observations = SqlObservations(session)
+        self.operations = SqlOperations(session)
+        self.moves = SqlMoves(session)
+        self.events = SqlEvents(session)
+        self.registries = SqlRegistries(session, cipher)
+        self.users = SqlUsers(session)
+        self.web_sessions = SqlWebSessions(session)
+        self.kubeconfigs = SqlKubeconfigs(session)
+        self.tenant_usage = SqlTenantUsage(session)
+        self.audit = SqlAudit(session, cipher)
+        self.snapshots = SqlSnapshots(session)
+        self.s3_settings = SqlS3Settings(session, cipher)
+        self.sso_settings = SqlSsoSettings(session, cipher)
+        self.notifications = SqlNotifications(session, cipher)
+        self.image_records = SqlImageRecords(session)
+        self.agent_upgrades = SqlAgentUpgrades(session)
+        self.volume_operations = SqlVolumeOperations(session)

@@ -16,7 +16,7 @@ from fairlead_wire.protocol.task import to_canonical_json
 
 
 class SqlUsers(Repository):
-    """The SQL implementation of `port.UserRepository`."""
+    """Stores users and their invitations."""
 
     def get(self, name: str) -> User | None:
         row = self._read_row(UserRow, name=name)
@@ -27,6 +27,7 @@ class SqlUsers(Repository):
         return None if row is None else _row_to_user(row)
 
     def all(self) -> tuple[User, ...]:
+        """Return all users, sorted by name."""
         rows = self._session.exec(select(UserRow).order_by(col(UserRow.name)))
         return tuple(_row_to_user(row) for row in rows)
 
@@ -36,13 +37,14 @@ class SqlUsers(Repository):
 
 
 class SqlWebSessions(Repository):
-    """The SQL implementation of `port.WebSessionRepository`."""
+    """Stores dashboard sessions."""
 
     def get_by_secret_hash(self, secret_hash: str) -> WebSession | None:
         row = self._session.exec(select(WebSessionRow).where(WebSessionRow.secret_hash == secret_hash)).first()
         return None if row is None else _row_to_web_session(row)
 
     def all(self) -> tuple[WebSession, ...]:
+        """Return all dashboard sessions, oldest first."""
         oldest_first = select(WebSessionRow).order_by(col(WebSessionRow.created_at), col(WebSessionRow.id))
         return tuple(map(_row_to_web_session, self._session.exec(oldest_first)))
 

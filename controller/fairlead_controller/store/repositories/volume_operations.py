@@ -15,7 +15,7 @@ _OPERATION = TypeAdapter(VolumeOperation)
 
 
 class SqlVolumeOperations(Repository):
-    """The SQL implementation of `port.VolumeOperationRepository`."""
+    """Stores the operations on volumes. `all` returns the oldest first."""
 
     def get(self, operation_id: str) -> VolumeOperation | None:
         row = self._read_row(VolumeOperationRow, id=operation_id)

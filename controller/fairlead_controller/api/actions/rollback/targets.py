@@ -10,7 +10,7 @@ from fairlead_controller.api.actions.replacement_spec import rename_control_plan
 from fairlead_controller.api.actions.restore.versions import build_revision
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
-from fairlead_controller.model.operation import Operation, list_replacements
+from fairlead_controller.model.operation import ALL_OPERATIONS, Operation, list_replacements
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.desired.helm_releases import omit_helm_release_files
 from fairlead_controller.plan.operations.conflicts import Request
@@ -20,7 +20,7 @@ from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_controller.plan.rollout.required_images import list_required_images
 from fairlead_controller.plan.validation.component_options import SchemaLookup
 from fairlead_controller.spec.source import SpecSource
-from fairlead_controller.store.port import ALL_OPERATIONS, Repositories
+from fairlead_controller.store.port import Repositories
 from fairlead_controller.wiring.ports import FleetImages
 from fairlead_wire.errors import Missing, Problem, Refused
 from fairlead_wire.images.build_tags import has_build_tag

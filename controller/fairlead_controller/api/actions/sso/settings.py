@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from fairlead.api.v1 import sso_pb2 as pb
-from fairlead_controller.api.actions.members import validate_grant
+from fairlead_controller.api.actions.grants import validate_grant
 from fairlead_controller.api.actions.sso.logins import create_provider
 from fairlead_controller.model.security.sso import GroupMapping, SsoSettings
 from fairlead_controller.oidc.discovery import is_https_url

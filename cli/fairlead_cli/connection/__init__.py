@@ -1,0 +1,1 @@
+"""The connection to the controller, and the queries that several commands share."""

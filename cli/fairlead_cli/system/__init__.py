@@ -1,0 +1,1 @@
+"""The machine that runs the CLI: its browser, child processes, and the data files that ship with Fairlead."""

@@ -1,0 +1,1 @@
+"""Decides which concerns are notified, and writes the messages. No I/O."""

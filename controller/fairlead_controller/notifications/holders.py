@@ -1,0 +1,193 @@
+"""Prepares the holders of the controller's backup to report its loss, and learns what they have sent.
+
+Each exchange gives the holders the message and the URLs. A second holder sends later, unless the first server is down.
+The holders and the controller's own node also keep the record of sent messages, which is newer than any backup.
+
+A holder never sends a resolution. The next controller adopts its message as an incident about the lost server, so that
+server and its consequences cause no second message.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from fairlead.agent.v1 import notifications_pb2 as pb
+from fairlead.agent.v1.session_pb2 import Instruction
+from fairlead_controller.image_recovery.holder_images import CONTROLLER_IMAGE, HolderImages
+from fairlead_controller.model.node import Node
+from fairlead_controller.model.notifications import (
+    CONTROLLER_UNREACHABLE,
+    ConcernKey,
+    Incident,
+    NotificationSettings,
+    NotificationState,
+    Tier,
+)
+from fairlead_controller.notifications.decisions.incidents import adopt_incident
+from fairlead_controller.notifications.decisions.messages import describe_controller_loss, format_title
+from fairlead_controller.notifications.decisions.timers import MAINTENANCE_DELAY_SECONDS
+from fairlead_controller.plan.status.checks import NODE_UNREACHABLE
+from fairlead_controller.plan.status.node_concerns import NODE
+from fairlead_controller.store.repositories.notifications import STATE_CODEC
+from fairlead_controller.wiring.ports import Instructions, Sessions
+from fairlead_wire.errors import FairleadError
+from fairlead_wire.protocol.facts import Capability
+from fairlead_wire.protocol.notifications import PROXY_SCHEMES
+from fairlead_wire.util import server_probe
+
+LOSS_DELAY_SECONDS = 60.0
+STOP_DELAY_SECONDS = 600.0
+"""The delay after an orderly stop, as for an upgrade or a restore of the controller."""
+TIMEOUT_SECONDS = 3.0
+MAX_ADOPTED_REPORTS = 8
+MAX_HOLDERS = 16
+MAX_RECORD_BYTES = 512 * 1024
+
+
+@dataclass(frozen=True)
+class Fleet:
+    """The nodes by ID, their clusters by node name, and the node on the controller's server."""
+
+    nodes: Mapping[str, Node]
+    clusters: Mapping[str, str]
+    own: Node | None
+
+    @property
+    def own_name(self) -> str:
+        """The name of the node on the controller's server, or ""."""
+        return self.own.name if self.own else ""
+
+
+class HolderAlarms:
+    """The controller's side of the exchange with the holders."""
+
+    def __init__(self, sessions: Sessions, instructions: Instructions, holder_images: HolderImages) -> None:
+        self._sessions = sessions
+        self._instructions = instructions
+        self._holder_images = holder_images
+        self._latest: Mapping[str, pb.WatchController] = {}
+
+    def list_holders(self) -> list[Node]:
+        """Return the holders that can send, with the connected ones that have the controller's image first."""
+        connected = self._sessions.get_connected_ids()
+        lacking = {item.node.id for item in self._holder_images.list_missing_images()}
+        holders = filter(_can_watch, self._holder_images.holders)
+        return sorted(holders, key=lambda node: (node.id not in connected, node.id in lacking))
+
+    async def exchange(
+        self, state: NotificationState, settings: NotificationSettings, fleet: Fleet, is_planned: bool
+    ) -> NotificationState:
+        """Update the nodes, and return the newest state. `is_planned` is set if this server is out of service."""
+        await self._holder_images.choose_missing_holders()
+        holders = self.list_holders() if settings.receivers else []
+        is_choosing = bool(settings.receivers) and not holders  # as before the first agents have reconnected
+        former = [] if is_choosing else [fleet.nodes[node_id] for node_id in state.holders if node_id in fleet.nodes]
+        content = STATE_CODEC.dump_json(state)
+        record = pb.NotificationRecord(version=state.version, content=content)
+        plain = pb.WatchController(record=record if len(content) <= MAX_RECORD_BYTES else None)
+        plain.adopted_reports.extend(state.adopted)
+        requests = {node.id: plain for node in (*former, fleet.own) if node and _can_watch(node)}
+        for position, node in enumerate(holders):
+            alarm = _build_alarm(settings, fleet, holders[:position], is_planned)
+            requests[node.id] = pb.WatchController(alarm=alarm)
+            requests[node.id].MergeFrom(plain)
+        self._latest = requests
+        results = await self._send(requests)
+        state = _merge_results(state, list(results.values()), fleet)
+        unreleased = (node_id for node_id in state.holders if node_id in fleet.nodes and node_id not in results)
+        armed = dict.fromkeys((*(node.id for node in holders), *unreleased))
+        return replace(state, holders=tuple(sorted(list(armed)[:MAX_HOLDERS])))
+
+    async def announce_stop(self, error_type: type[BaseException] | None, *_: object) -> None:
+        """Lengthen the holders' delay if the controller stops on purpose. The arguments are those of `__aexit__`."""
+        if error_type is not None and not issubclass(error_type, asyncio.CancelledError):
+            return
+        requests = {node_id: request for node_id, request in self._latest.items() if request.HasField("alarm")}
+        for request in requests.values():
+            request.alarm.delay_seconds = max(request.alarm.delay_seconds, STOP_DELAY_SECONDS)
+        await self._send(requests)
+
+    def is_cut_off(self, state: NotificationState) -> bool:
+        """Return whether the fleet has holders, and none of them is connected."""
+        return bool(state.holders) and self._sessions.get_connected_ids().isdisjoint(state.holders)
+
+    async def is_abandoned(self, state: NotificationState, fleet: Fleet) -> bool:
+        """Return whether no holder is connected, although the server of one is running.
+
+        The holders then report this controller's loss, or follow another controller, or are about to reconnect.
+        """
+        if not self.is_cut_off(state):
+            return False
+        holders = [fleet.nodes[node_id] for node_id in state.holders if node_id in fleet.nodes]
+        return any(await asyncio.gather(*(server_probe.is_server_up(node.address) for node in holders)))
+
+    async def _send(self, requests: Mapping[str, pb.WatchController]) -> dict[str, pb.WatchControllerResult]:
+        """Return the results of the nodes that respond. An unreachable node has its own concern."""
+        results = {}
+
+        async def send(node_id: str) -> None:
+            instruction = Instruction(watch_controller=requests[node_id])
+            with suppress(FairleadError, TimeoutError):
+                async with asyncio.timeout(TIMEOUT_SECONDS):  # a slow node must not get more time
+                    result = await self._instructions.execute(node_id, instruction, 2 * TIMEOUT_SECONDS)
+                results[node_id] = result.watch_controller
+
+        await asyncio.gather(*map(send, requests.keys() & self._sessions.get_reachable_ids()))
+        return results
+
+
+def _can_watch(node: Node) -> bool:
+    return Capability.CONTROLLER_ALARM in node.facts.capabilities
+
+
+def _list_loss_keys(node: str, fleet: Fleet) -> tuple[ConcernKey, ...]:
+    cluster = fleet.clusters.get(node, "")
+    return ConcernKey(CONTROLLER_UNREACHABLE, cluster, NODE, node), ConcernKey(NODE_UNREACHABLE, cluster, NODE, node)
+
+
+def _read_proxies() -> dict[str, str]:
+    """Return the controller's proxy variables by scheme. A lowercase name takes precedence."""
+    values = {item: os.getenv(f"{item}_proxy", os.getenv(f"{item.upper()}_PROXY")) for item in PROXY_SCHEMES}
+    return {scheme: value for scheme, value in values.items() if value}
+
+
+def _build_alarm(
+    settings: NotificationSettings, fleet: Fleet, preceding: Sequence[Node], is_planned: bool
+) -> pb.ControllerAlarm:
+    key, _ = _list_loss_keys(fleet.own_name, fleet)
+    summary, body = describe_controller_loss(key.node)
+    return pb.ControllerAlarm(
+        destinations=[pb.AlarmDestination(name=item.name, url=item.url) for item in settings.receivers],
+        image=CONTROLLER_IMAGE,
+        title=format_title("Failure", key.cluster, summary),
+        body=body,
+        controller_node=key.node,
+        delay_seconds=MAINTENANCE_DELAY_SECONDS if is_planned else LOSS_DELAY_SECONDS,
+        silent_until=max((silence.until for silence in settings.silences if silence.matches(key)), default=0.0),
+        preceding_hosts=[node.address for node in preceding],
+        proxies=[f"{scheme}={url}" for scheme, url in _read_proxies().items()],
+    )
+
+
+def _merge_results(
+    state: NotificationState, results: Sequence[pb.WatchControllerResult], fleet: Fleet
+) -> NotificationState:
+    """Continue with the newest record, and adopt the messages that holders have sent."""
+    for result in results:
+        if result.record.version > state.version:
+            with suppress(ValueError):  # from a newer version of the controller
+                state = STATE_CODEC.validate_json(result.record.content)
+            state = replace(state, version=result.record.version)
+    for report in (result.report for result in results):
+        if report.id and report.id not in state.adopted:
+            keys = _list_loss_keys(report.controller_node, fleet)
+            summary, body = describe_controller_loss(report.controller_node)
+            notified = tuple(report.destinations)
+            incident = Incident(Tier.SERVER, keys[0].cluster, report.sent_at, summary, body, keys, notified)
+            adopted = (*state.adopted, report.id)[-MAX_ADOPTED_REPORTS:]
+            state = replace(state, incidents=adopt_incident(state.incidents, incident), adopted=adopted)
+    return state

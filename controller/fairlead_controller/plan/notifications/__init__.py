@@ -1,1 +1,0 @@
-"""Decides which concerns are notified, and writes the messages."""

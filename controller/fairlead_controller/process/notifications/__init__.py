@@ -1,1 +1,0 @@
-"""The background tasks that send notifications and heartbeats."""

@@ -1,0 +1,1 @@
+"""The self-service of tenants: their members, their images and their usage."""

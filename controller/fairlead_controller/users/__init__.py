@@ -1,0 +1,1 @@
+"""The fleet's users and the tenants' members: invitations, credentials, certificates and revocation."""
