@@ -23,7 +23,7 @@ from benchmarks import single_server
 from benchmarks.kubeadm.kubeadm_cluster import install_kubeadm
 from benchmarks.support.measurement import Measurement, format_value
 from fairlead_cli.lab.names import Lab
-from fairlead_controller.model.cluster_spec import Ingress
+from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons import traefik_config
 from fairlead_testing.lab.lost_server import install_three_servers

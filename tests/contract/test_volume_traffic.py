@@ -9,7 +9,7 @@ import pytest_asyncio
 
 from fairlead_agent.volumes import restic
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_checks import WEEK_SECONDS
 from fairlead_controller.volumes import prune_cache
 from fairlead_controller.volumes.cleanup import clean_repository

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from fairlead_controller.model.cluster_spec import DEFAULT_MAX_UNAVAILABLE, ClusterConfig, RuntimeName, Taint
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.labels import is_valid_label
 from fairlead_controller.model.node import Claim, Node, NodeRole
+from fairlead_controller.model.spec_sections.nodes import DEFAULT_MAX_UNAVAILABLE, RuntimeName, Taint
 
 FLEET_ZONE_LABEL = "zone"
 ZONE_LABEL = "topology.kubernetes.io/zone"

@@ -13,10 +13,12 @@ from pydantic import (
     Discriminator,
     Field,
     Tag,
+    model_validator,
 )
 from pydantic.alias_generators import to_camel
 from pydantic_core import PydanticCustomError, PydanticKnownError
 
+SECONDS_BY_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 NAME_PATTERN = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
 DOMAIN_PATTERN = r"^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$"
 
@@ -57,3 +59,23 @@ _PLAIN = AfterValidator(_require_plain_ipv6)
 _BY_FAMILY = Discriminator(lambda value: "(6)" if ":" in str(value) else "(4)")
 CidrField = Annotated[Annotated[IPv4Network, Tag("(4)")] | Annotated[IPv6Network, _PLAIN, Tag("(6)")], _BY_FAMILY]
 AddressField = Annotated[Annotated[IPv4Address, Tag("(4)")] | Annotated[IPv6Address, _PLAIN, Tag("(6)")], _BY_FAMILY]
+
+
+DirectoryPath = Annotated[str, Field(pattern=r"^(/[\w-][\w.-]*)+/?$")]
+Duration = Annotated[str, Field(pattern=r"^(0|[0-9]{1,5}[smh])$"), BeforeValidator(coerce_to_str)]
+Url = Annotated[str, Field(pattern=r"^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~/?=&%+:,@-]*)?$")]
+
+
+class Addon(SpecSection):
+    """The settings of one add-on. A plain `true` or `false` is shorthand for `enabled`."""
+
+    enabled: bool = True
+
+    @model_validator(mode="before")
+    @classmethod
+    def _expand_bool_shorthand(cls, value: object) -> object:
+        return {"enabled": value} if isinstance(value, bool) else value
+
+
+MAX_LISTED_NETWORKS = 200
+Networks = Annotated[tuple[CidrField, ...], Field(max_length=MAX_LISTED_NETWORKS)]

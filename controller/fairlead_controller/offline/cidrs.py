@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from fairlead_controller.model.cluster_spec import Cidr, ClusterConfig, Network
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult, Severity
+from fairlead_controller.model.spec_sections.network import Cidr, Network
 from fairlead_controller.plan.validation.preflight.cidrs import find_cidr_conflicts, suggest_cidrs
 from fairlead_controller.plan.validation.preflight.context import PreflightContext
 from fairlead_wire.protocol.inspection import Inspection

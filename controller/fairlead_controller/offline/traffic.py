@@ -11,8 +11,10 @@ from fairlead_controller.model.addons import (
     has_ingress_host_ports,
     list_new_cluster_addons,
 )
-from fairlead_controller.model.cluster_spec import Cidr, ClusterConfig, ControlPlane
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.model.spec_sections.network import Cidr
+from fairlead_controller.model.spec_sections.nodes import ControlPlane
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.component_ports import TCP, UDP, Bind
 from fairlead_controller.plan.desired.addons import traefik_config

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 
-from fairlead_controller.model.cluster_spec import Address, Cidr, ClusterConfig, Network
+from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.spec_sections.network import Address, Cidr, Network
 from fairlead_controller.plan import ports
 
 APISERVER_OFFSET = 1

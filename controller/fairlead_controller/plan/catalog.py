@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import date
 
-from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import LATEST_EDITION, Edition
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_wire.images.addon_images import ADDON_IMAGES
 from fairlead_wire.images.own_images import is_own_image
 from fairlead_wire.images.references import get_repository, normalize_reference

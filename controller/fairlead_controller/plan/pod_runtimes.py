@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from fairlead_controller.model.cluster_spec import RuntimeName
+from fairlead_controller.model.spec_sections.nodes import RuntimeName
 from fairlead_controller.plan import catalog, paths
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.protocol.cni import PLUGIN_CHECKSUMS

@@ -9,8 +9,9 @@ from typing import Any
 
 import yaml
 
-from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec
 from fairlead_controller.model.security.settings import get_apiserver_flags
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.desired.user_files import COMPONENTS_WITH_FILES

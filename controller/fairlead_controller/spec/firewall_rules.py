@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec, Firewall
+from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec
+from fairlead_controller.model.spec_sections.network import Firewall
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.desired.addons import traefik_config
 from fairlead_controller.plan.desired.node_firewall import read_node_port_range

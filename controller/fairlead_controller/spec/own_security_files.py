@@ -8,10 +8,10 @@ from typing import Any
 
 import yaml
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.settings import get_apiserver_flags
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.spec.file_rules import get_first_document

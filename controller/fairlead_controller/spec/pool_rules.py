@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions, Pool
+from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.labels import is_valid_label
 from fairlead_controller.model.pools import ZONE_LABEL
 from fairlead_controller.model.spec_fields import DOMAIN_PATTERN
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions, Pool
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options

@@ -8,10 +8,11 @@ from difflib import get_close_matches
 from ipaddress import IPv4Network
 from itertools import islice
 
-from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.fleet import FLEET
 from fairlead_controller.model.labels import is_valid_label
 from fairlead_controller.model.reboot_window import MIN_WINDOW_SECONDS
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.addresses import NOT_ROUTABLE
 from fairlead_controller.plan.desired.components.registry import COMPONENTS, ComponentDefinition

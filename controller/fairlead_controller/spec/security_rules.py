@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec, Oidc, Security
+from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec
 from fairlead_controller.model.security.pem import has_only_certificates
 from fairlead_controller.model.security.settings import (
     disables_anonymous_auth,
     find_replacing_flag,
     get_apiserver_flags,
 )
+from fairlead_controller.model.spec_sections.security import Oidc, Security
 from fairlead_wire.errors import Problem
 
 RESERVED_PREFIXES = ("system:", "fairlead:", "tenant:")

@@ -32,8 +32,8 @@ from fairlead_controller.model.backups.volumes import (
     VolumePhase,
     recall_resets,
 )
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations import volume_schedule
 from fairlead_controller.plan.operations import volumes as transitions
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted

@@ -11,8 +11,8 @@ from datetime import datetime
 from posixpath import basename, normpath
 
 from fairlead_controller.model.backups.volumes import Namespace, Volume
-from fairlead_controller.model.cluster_spec import SharedStorage
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.spec_sections.addons import SharedStorage
 from fairlead_controller.plan.operations.restore.volumes import (
     Object,
     build_node_affinity,

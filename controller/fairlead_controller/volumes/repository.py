@@ -21,7 +21,7 @@ from fairlead_controller.model.backups.volumes import (
     VolumeBackup,
     VolumeRepository,
 )
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_checks import CheckSchedule
 from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password
 from fairlead_controller.volumes.cluster_access import ClusterAccess

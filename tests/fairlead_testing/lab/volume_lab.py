@@ -9,7 +9,7 @@ from typing import Any
 
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.names import Lab, PodRuntime
-from fairlead_controller.model.cluster_spec import LocalStorage
+from fairlead_controller.model.spec_sections.addons import LocalStorage
 from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.lab.labs import run_bare_servers
 from fairlead_testing.lab.workloads import build_pvc, eventually

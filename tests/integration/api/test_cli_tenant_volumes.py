@@ -14,7 +14,7 @@ import pytest
 from fairlead.api.v1 import volumes_pb2, volumes_pb2_grpc
 from fairlead_cli.commands import volume_changes
 from fairlead_controller.model.backups.volumes import Volume, VolumeAction
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.volumes import tenant_limits
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.objects import build_claim

@@ -9,8 +9,8 @@ import pytest
 
 from fairlead_agent.inspection.network import HostNetwork
 from fairlead_agent.inspection.packets import FirewallTester
-from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_controller.plan.validation.preflight.firewall import check_firewall, list_required_packets
 from fairlead_controller.plan.validation.preflight.indexes import ClusterPeer
 from fairlead_testing.planner.preflight import build_case

@@ -10,7 +10,7 @@ from pydantic.alias_generators import to_camel
 import fairlead_controller
 from fairlead_agent.policy import NodePolicy
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import Addons
+from fairlead_controller.model.spec_sections.addons import Addons
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.context import build_cluster_context

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.desired.docker_warnings import POLICY_NAME, build_docker_warnings
 from fairlead_controller.plan.validation.preflight.network import check_ports

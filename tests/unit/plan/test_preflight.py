@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from fairlead_controller.model.cluster_spec import Dns, Network
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.preflight import Severity
+from fairlead_controller.model.spec_sections.network import Dns, Network
 from fairlead_controller.plan.addresses import AddressRange
 from fairlead_controller.plan.desired.components.registry import COMPONENTS
 from fairlead_controller.plan.desired.node_ports import list_node_ports

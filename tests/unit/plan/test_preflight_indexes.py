@@ -7,8 +7,8 @@ from ipaddress import IPv4Network, collapse_addresses
 
 import pytest
 
-from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_controller.plan.validation.preflight.checks import run_checks
 from fairlead_controller.plan.validation.preflight.indexes import MAX_LISTED_DUPLICATES, ClusterPeer, PeerIndex
 from fairlead_testing.planner.preflight import HEALTHY_FACTS, build_case, build_other_node

@@ -8,12 +8,12 @@ import yaml
 from fairlead_controller.api.actions.export_cluster import _render_spec_files
 from fairlead_controller.api.actions.restore.control_plane import rename_control_plane
 from fairlead_controller.model.addons import NETWORK_POLICIES, get_enabled_addons
-from fairlead_controller.model.cluster_spec import Security
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import ImpactKind
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.settings import resolve_security
+from fairlead_controller.model.spec_sections.security import Security
 from fairlead_controller.plan.impact.protections import keep_protections, list_removed_protections, list_tenant_notes
 from fairlead_controller.spec.inherited_protections import list_inherited_settings
 from fairlead_controller.spec.own_security_files import list_dropped_keys, list_group_prefix_notes

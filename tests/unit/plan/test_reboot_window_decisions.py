@@ -5,11 +5,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fairlead_controller.model.cluster_spec import RebootWindow
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.reboot_window import COMPLETE, INCOMPLETE, WEEK_SECONDS, WindowHistory
 from fairlead_controller.model.rolling_operation import RebootSettings
+from fairlead_controller.model.spec_sections.maintenance import RebootWindow
 from fairlead_controller.plan.impact.reboot_window import accepts_api_outage, list_impacts
 from fairlead_controller.plan.operations import node_waves, reboot_window
 from fairlead_controller.plan.operations.reboot import check_window_open, start_reboot

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fairlead_controller.model.cluster_spec import Network
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.certificates import get_admin_subject

@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from fairlead_controller.model.backups import volumes as model
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_choice import (
     choose_backup,
     choose_latest_backup,

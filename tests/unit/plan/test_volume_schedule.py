@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.backups import volumes as model
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_schedule import plan_next_backup
 from fairlead_controller.plan.operations.volumes import (
     list_obsolete_operations,

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.backups import volumes as model
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_schedule import list_due_backups, needs_backup_after
 from fairlead_controller.plan.status.volume_health import assess_volumes
 from fairlead_testing.planner.concerns import list_volume_concerns

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_controller.plan.operations.restore.restore_members import claim_new_members
 from fairlead_controller.plan.operations.restore.stale_nodes import find_stale_nodes
 from fairlead_controller.plan.placement.nodes import place_nodes

@@ -12,7 +12,7 @@ import pytest
 from fairlead.agent.v1.volumes_pb2 import VolumeResult
 from fairlead_controller.backups.objects.s3 import StoredObject
 from fairlead_controller.model.backups.volumes import BackupMethod, Volume, VolumeBackup, VolumeRepository
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_retention import list_expired_backups
 from fairlead_controller.volumes import cleanup, prune, repository
 from fairlead_controller.volumes.catalog import RECORD_NAME, VolumeCatalog

@@ -19,11 +19,11 @@ from fairlead_controller.model.addons import (
     get_enabled_addons,
     has_ingress_host_ports,
 )
-from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Fleet, Node, NodeRole
 from fairlead_controller.model.pools import find_pool_name, get_pool_runtime
 from fairlead_controller.model.preflight import Finding, InspectionResult
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import get_load_balancer_ranges
 from fairlead_controller.plan.catalog import KUBELET

@@ -10,8 +10,9 @@ from dataclasses import replace
 from fairlead.api.v1 import clusters_pb2
 from fairlead_controller.api.access import get_caller, require_cluster_access
 from fairlead_controller.api.dependencies import ApiDependencies
-from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.catalog import get_minor_version
 from fairlead_controller.plan.validation import zone_text
 from fairlead_controller.plan.validation.file_options import find_unreachable_files

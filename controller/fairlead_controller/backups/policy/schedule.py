@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from fairlead_controller.model.backups.snapshot import SnapshotKind, SnapshotRecord
-from fairlead_controller.model.cluster_spec import BackupSettings, VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.model.spec_sections.backups import BackupSettings, VolumeBackupSettings
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_wire.protocol.snapshots import parse_snapshot_time
 

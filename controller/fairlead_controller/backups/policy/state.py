@@ -14,10 +14,10 @@ from fairlead_controller.backups.policy.schedule import (
 )
 from fairlead_controller.fleet_state.disk_reserve import DiskReserve
 from fairlead_controller.model.backups.snapshot import CopyLocation, SnapshotCopy, SnapshotRecord
-from fairlead_controller.model.cluster_spec import BackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pools import DEFAULT_POOL
+from fairlead_controller.model.spec_sections.backups import BackupSettings
 from fairlead_controller.plan.desired.eviction import find_eviction_thresholds
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_wire.protocol.facts import Capability, parse_version

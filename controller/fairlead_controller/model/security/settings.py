@@ -6,15 +6,15 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from fairlead_controller.model.cluster_spec import (
+from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.spec_sections.security import (
     AuditSettings,
-    ClusterConfig,
     Oidc,
     PodSecurity,
     PodSecurityLevel,
     Security,
 )
-from fairlead_controller.model.cluster_state import Cluster
 
 DEFAULT_MAX_LIFETIME = "24h"
 UNLIMITED = "unlimited"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from fairlead_controller.model.cluster_spec import RuntimeName
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki, ClusterState
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, Node
+from fairlead_controller.model.spec_sections.nodes import RuntimeName
 from fairlead_controller.plan.desired.addons.registry import build_addon_objects, build_image_list_file
 from fairlead_controller.plan.desired.certificates import build_agent_cert
 from fairlead_controller.plan.desired.components.component_spec import build_ca_files

@@ -9,12 +9,14 @@ from ipaddress import IPv4Network
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from fairlead_controller.model.addons import get_enabled_addons
-from fairlead_controller.model.cluster_spec import Cidr, ClusterSpec, ComponentOptions, Network, RuntimeName
+from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster, ClusterPki
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Node, NodeRole
 from fairlead_controller.model.pools import DEFAULT_POOL, find_pool_name, find_zone, get_pool_runtime, is_dedicated_pool
 from fairlead_controller.model.rolling_operation import RollingKind
+from fairlead_controller.model.spec_sections.network import Cidr, Network
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions, RuntimeName
 from fairlead_controller.plan import addresses, catalog
 from fairlead_controller.plan.desired.image_pins import merge_pins, resolve_addon_image, resolve_node_image
 from fairlead_controller.plan.pod_runtimes import RUNTIMES, PodRuntime

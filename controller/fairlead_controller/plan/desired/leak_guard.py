@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from fairlead_controller.model.cluster_spec import Cidr, Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Node
+from fairlead_controller.model.spec_sections.network import Cidr, Network
 from fairlead_controller.plan.addresses import get_dns_service_ip, parse_reported_addresses
 from fairlead_controller.plan.memo import with_pauses
 from fairlead_wire.protocol.assignment import FileSpec

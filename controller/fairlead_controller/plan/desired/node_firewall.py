@@ -11,11 +11,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address
 
-from fairlead_controller.model.cluster_spec import Address, Cidr, ClusterConfig, ComponentOptions, Network
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Claim, Node, NodeRecovery, NodeRole
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.model.spec_sections.network import Address, Cidr, Network
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import catalog, ports, rolling_tables
 from fairlead_controller.plan.addresses import (
     NON_PUBLIC_NETWORKS,

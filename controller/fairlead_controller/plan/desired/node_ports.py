@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from fairlead_controller.model.addons import MONITORING
-from fairlead_controller.model.cluster_spec import Network
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_controller.plan import catalog, ports
 from fairlead_controller.plan.component_ports import PORTS, Clients, Port
 from fairlead_controller.plan.desired.addons.registry import ADDONS

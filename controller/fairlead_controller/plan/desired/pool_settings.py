@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from fairlead_controller.model.cluster_spec import ClusterConfig, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.pools import get_pool_taints
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.rendering import deep_merge, merge_flag_lists
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fairlead_controller.model.addons import get_enabled_addons
-from fairlead_controller.model.cluster_spec import Firewall, Network
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Fleet
 from fairlead_controller.model.security.settings import resolve_security
+from fairlead_controller.model.spec_sections.network import Firewall, Network
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.desired.addons.tenants import list_site_addresses, list_trusting_settings
 from fairlead_controller.plan.desired.connectivity_checks import has_node_exclusion

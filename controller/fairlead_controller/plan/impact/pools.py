@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from fairlead_controller.model.cluster_spec import Taint
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import Fleet, Node, NodeRole
@@ -20,6 +19,7 @@ from fairlead_controller.model.pools import (
     get_pool_taints,
     list_matching_pools,
 )
+from fairlead_controller.model.spec_sections.nodes import Taint
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.placement.nodes import place_nodes
 

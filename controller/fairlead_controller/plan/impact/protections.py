@@ -10,11 +10,13 @@ from collections.abc import Iterator
 from pydantic.alias_generators import to_camel
 
 from fairlead_controller.model.addons import INGRESS, NETWORK_POLICIES, RESERVES, get_enabled_addons
-from fairlead_controller.model.cluster_spec import Addon, ClusterSpec, Security
+from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.settings import SecuritySettings, resolve_security
+from fairlead_controller.model.spec_fields import Addon
+from fairlead_controller.model.spec_sections.security import Security
 from fairlead_controller.model.tenant_spec import UNLIMITED
 from fairlead_controller.plan.desired.addons.tenant_rules import find_tenants_without_tls_secrets
 from fairlead_controller.plan.desired.node_firewall import has_node_firewall

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fairlead_controller.model.cluster_spec import RebootWindow
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.reboot_window import COMPLETE, INCOMPLETE, STARTED, WEEK_SECONDS, WindowHistory
+from fairlead_controller.model.spec_sections.maintenance import RebootWindow
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.operations.reboot import check_node_policies
 from fairlead_wire.errors import FairleadError, Refused

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from math import ceil
 
 from fairlead_controller.model.backups.volumes import CheckProgress
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 
 WEEK_SECONDS = 7 * 86_400.0
 MIN_WEEKLY_BYTES = 1024**2

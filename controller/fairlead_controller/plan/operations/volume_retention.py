@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 from fairlead_controller.model.backups.volumes import VolumeBackup
 from fairlead_controller.model.backups.window import DAY_SECONDS
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 
 SETTLING_DAYS = 7
 """After backups on this many later days, a smaller or recreated volume no longer counts as a possible accident."""

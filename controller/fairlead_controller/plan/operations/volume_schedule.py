@@ -23,8 +23,8 @@ from fairlead_controller.model.backups.volumes import (
     VolumePhase,
 )
 from fairlead_controller.model.backups.window import DAY_SECONDS, DailyWindow
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 
 RETRY_SECONDS = 60.0

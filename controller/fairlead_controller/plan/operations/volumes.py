@@ -16,8 +16,8 @@ from fairlead_controller.model.backups.volumes import (
     VolumeOperation,
     VolumePhase,
 )
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 
 HISTORY_SECONDS = 3600.0
 OUTAGE_SECONDS = 900.0

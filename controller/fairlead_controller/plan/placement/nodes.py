@@ -11,12 +11,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
-from fairlead_controller.model.cluster_spec import ControlPlane
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.labels import AUTOSCALED_LABEL
 from fairlead_controller.model.node import NO_ETCD_MEMBER, Claim, EtcdBootstrap, Fleet, Node, NodeRecovery, NodeRole
 from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.model.security.settings import resolve_security
+from fairlead_controller.model.spec_sections.nodes import ControlPlane
 from fairlead_controller.plan import addresses
 from fairlead_controller.plan.memo import ClusterMemo
 from fairlead_controller.plan.placement.etcd_bootstrap import build_bootstrap, format_peer_url

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import Ingress
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.plan.desired.addons.traefik_config import build_dynamic_config
 from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_wire.applications.wording import describe_cause, describe_headline

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.cluster_spec import Cidr, Firewall
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.node import Node
+from fairlead_controller.model.spec_sections.network import Cidr, Firewall
 from fairlead_controller.plan.addresses import is_public_address, parse_reported_addresses
 from fairlead_controller.plan.desired.node_firewall import can_enforce_firewall, has_node_firewall
 from fairlead_controller.plan.formatting import join_names

@@ -14,8 +14,8 @@ from fairlead_controller.model.backups.volumes import (
     VolumeOperation,
     VolumePhase,
 )
-from fairlead_controller.model.cluster_spec import VolumeBackupSettings
 from fairlead_controller.model.cluster_state import Cluster
+from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.model.volume_usage import VolumeUsage
 from fairlead_controller.plan.operations.volume_groups import is_complete
 from fairlead_controller.plan.operations.volume_schedule import compute_latest_start

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from posixpath import basename, join, normpath
 
-from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterConfig, ClusterSpec
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import paths
 from fairlead_controller.plan.catalog import APISERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER
 from fairlead_controller.plan.desired.components.component_spec import split_names

@@ -8,8 +8,8 @@ from functools import cache, partial
 from ipaddress import IPv4Network, IPv6Network
 from itertools import product
 
-from fairlead_controller.model.cluster_spec import Cidr, Network
 from fairlead_controller.model.preflight import Severity
+from fairlead_controller.model.spec_sections.network import Cidr, Network
 from fairlead_controller.plan.addresses import UNIQUE_LOCAL, is_subnet, widen_cidr
 
 SHARED_ADDRESS_SPACE = IPv4Network("100.64.0.0/10")

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from fairlead_controller.model.cluster_spec import Cidr, ClusterSpec, ComponentOptions, Network
+from fairlead_controller.model.cluster_spec import ClusterSpec
+from fairlead_controller.model.spec_sections.network import Cidr, Network
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import addresses, catalog
 from fairlead_wire.errors import Problem
 

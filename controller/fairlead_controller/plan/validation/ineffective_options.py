@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterSpec
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired.rendering import split_flag_list
 from fairlead_controller.plan.validation.go_types import BOOLEANS

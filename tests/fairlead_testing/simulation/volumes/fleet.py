@@ -15,7 +15,7 @@ from fairlead.agent.v1 import listing_pb2, volumes_pb2
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.volumes.commands import VolumeCommands
 from fairlead_controller.backups.storages import FleetBucket
-from fairlead_controller.model.cluster_spec import LocalStorage
+from fairlead_controller.model.spec_sections.addons import LocalStorage
 from fairlead_controller.plan.operations.restore.volumes import get_volume_node
 from fairlead_testing.agent.fake_host import FakePolicy
 from fairlead_testing.simulation.database import TableStore

@@ -24,11 +24,11 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.resource_names import NODES, format_resource_name
 from fairlead_controller.api.views.assessment import assess_cluster
 from fairlead_controller.fleet_state.reboot_window import read_history
-from fairlead_controller.model.cluster_spec import RebootWindow
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.reboot_window import WindowHistory
+from fairlead_controller.model.spec_sections.maintenance import RebootWindow
 from fairlead_controller.plan.impact.reboot_window import accepts_api_outage
 from fairlead_controller.plan.operations import reboot_window
 from fairlead_controller.plan.operations.conflicts import Request

@@ -6,9 +6,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import ClusterConfig, Ingress, Workers
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.addons import Ingress
+from fairlead_controller.model.spec_sections.nodes import Workers
 from fairlead_controller.plan.addresses import get_load_balancer_ranges, join_families
 from fairlead_controller.plan.desired.addons import admission, ingress_annotations, ingress_checks, traefik_config
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import ClusterConfig, Ingress
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
+from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.addresses import ADDRESS_POOL_ADVICE, get_load_balancer_ranges
 from fairlead_controller.plan.desired.addons import ingress_annotations, ingress_paths

@@ -11,10 +11,12 @@ from functools import partial
 from ipaddress import ip_address
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import Address, ClusterConfig, Workers
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.security.keys import KeyName
+from fairlead_controller.model.spec_sections.network import Address
+from fairlead_controller.model.spec_sections.nodes import Workers
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import (
     ADDRESS_POOL_ADVICE,

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import ClusterConfig, LocalStorage
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.addons import LocalStorage
 from fairlead_controller.plan.desired.addons import local_path
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import ClusterConfig, SharedStorage
+from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.spec_sections.addons import SharedStorage
 from fairlead_controller.plan.desired.addons import local_path
 from fairlead_controller.plan.desired.addons.admission import build_match_constraints, build_mutating_policy
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition

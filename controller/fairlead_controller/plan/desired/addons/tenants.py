@@ -10,10 +10,11 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network, IPv6Interface, IPv6Network, collapse_addresses, ip_network
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import Cidr, ClusterConfig
+from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.node import Node
+from fairlead_controller.model.spec_sections.network import Cidr
 from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import (

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fairlead_controller.model import addons
-from fairlead_controller.model.cluster_spec import Ingress
 from fairlead_controller.model.cluster_state import Cluster, ImagePins
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import ImageLookup
 from fairlead_controller.plan.k8s_objects import Document

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from difflib import get_close_matches
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.security.settings import disables_anonymous_auth
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.desired.components.component_spec import split_names
 from fairlead_controller.plan.desired.rendering import split_flag_list
 

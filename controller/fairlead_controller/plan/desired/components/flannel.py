@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fairlead_controller.model.cluster_spec import Network
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.network import Network
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.catalog import FLANNEL
 from fairlead_controller.plan.desired import certificates, kubeconfig

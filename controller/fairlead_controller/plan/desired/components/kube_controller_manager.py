@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_controller.model.security.settings import resolve_security
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.addresses import join_families
 from fairlead_controller.plan.catalog import CONTROLLER_MANAGER, get_minor_number

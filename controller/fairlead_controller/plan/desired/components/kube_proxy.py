@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from ipaddress import ip_interface
 from typing import Any
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.addresses import join_families
 from fairlead_controller.plan.catalog import KUBE_PROXY, get_minor_number

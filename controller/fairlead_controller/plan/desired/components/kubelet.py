@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import addresses, paths, ports
 from fairlead_controller.plan.catalog import KUBELET
 from fairlead_controller.plan.desired import certificates, kubeconfig

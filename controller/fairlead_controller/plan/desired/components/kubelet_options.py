@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.desired.components import kubelet_quantities
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.desired.components.component_spec import split_names
 from fairlead_controller.plan.desired.rendering import split_flag_list
 from fairlead_controller.plan.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 
 LOGIND_CONFIG_PATH = "/etc/systemd/logind.conf.d/99-kubelet.conf"
 """The kubelet writes the delay that it needs to this file."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from fairlead_controller.model.cluster_spec import ComponentOptions
 from fairlead_controller.model.node import NO_ETCD_MEMBER
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.components import (
     api_proxy,

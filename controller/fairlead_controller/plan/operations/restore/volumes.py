@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
-from fairlead_controller.model.cluster_spec import LocalStorage
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
 from fairlead_controller.model.phased_operation import RestoreSettings
+from fairlead_controller.model.spec_sections.addons import LocalStorage
 from fairlead_controller.plan.formatting import join_names
 from fairlead_wire.kubernetes.annotations import FROM_DIRECTORY, is_suspended_by_restore
 from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map

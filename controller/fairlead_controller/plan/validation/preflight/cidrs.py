@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Network, ip_network
 
-from fairlead_controller.model.cluster_spec import Cidr, Network
 from fairlead_controller.model.preflight import Severity
+from fairlead_controller.model.spec_sections.network import Cidr, Network
 from fairlead_controller.plan.addresses import get_dns_service_ip, is_subnet, parse_reported_addresses
 from fairlead_controller.plan.validation.free_cidrs import (
     SHARED_ADDRESS_SPACE,

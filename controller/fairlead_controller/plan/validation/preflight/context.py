@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address
 
-from fairlead_controller.model.cluster_spec import Dns, Network
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.preflight import InspectionResult, Severity
+from fairlead_controller.model.spec_sections.network import Dns, Network
 from fairlead_controller.plan.addresses import AddressRange
 from fairlead_controller.plan.desired.eviction import (
     DEFAULT_THRESHOLDS,

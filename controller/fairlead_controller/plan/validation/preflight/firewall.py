@@ -6,8 +6,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import islice
 
-from fairlead_controller.model.cluster_spec import Cidr, Network
 from fairlead_controller.model.node import NodeRole
+from fairlead_controller.model.spec_sections.network import Cidr, Network
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.addresses import PRIVATE_NETWORKS, is_subnet
 from fairlead_controller.plan.component_ports import UDP, Clients

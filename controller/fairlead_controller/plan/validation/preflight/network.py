@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 
-from fairlead_controller.model.cluster_spec import Cidr
+from fairlead_controller.model.spec_sections.network import Cidr
 from fairlead_controller.plan import ports
 from fairlead_controller.plan.component_ports import TCP, Bind, Port
 from fairlead_controller.plan.desired.addons import traefik_config

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fairlead_controller.model.cluster_spec import ClusterSpec, ComponentOptions
+from fairlead_controller.model.cluster_spec import ClusterSpec
 from fairlead_controller.model.preflight import Finding
+from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.validation.component_options import SchemaLookup, find_problems
 from fairlead_controller.plan.validation.upgrade.names import REMOVED_OPTIONS, build_error
 

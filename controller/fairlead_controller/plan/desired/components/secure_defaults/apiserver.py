@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from fairlead_controller.model.cluster_spec import AuditSettings, Oidc
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.security.settings import (
     PodSecuritySettings,
@@ -15,6 +14,7 @@ from fairlead_controller.model.security.settings import (
     get_apiserver_flags,
     resolve_security,
 )
+from fairlead_controller.model.spec_sections.security import AuditSettings, Oidc
 from fairlead_controller.plan import paths
 from fairlead_controller.plan.catalog import APISERVER
 from fairlead_controller.plan.desired.components.apiserver_flags import DISABLE_PLUGINS

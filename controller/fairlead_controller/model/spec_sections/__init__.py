@@ -1,0 +1,1 @@
+"""The sections of the cluster spec. `model.cluster_spec` combines them."""
