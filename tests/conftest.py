@@ -6,6 +6,7 @@ import fcntl
 import gc
 import logging
 import os
+import socket
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -59,6 +60,14 @@ def _omit_end_of_life() -> Iterator[None]:
     """Keep the concerns independent of the date, because controllers in the test's process use the real clock."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(catalog, "END_OF_LIFE", {})
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _restore_socket_module() -> Iterator[None]:
+    """Undo the change of `socket` by the sender of notifications, which has its own process outside the tests."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(socket, "create_connection", socket.create_connection)
         yield
 
 
