@@ -93,4 +93,5 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/design-decisions.md
+      - internals/scalability.md
       - internals/development.md

@@ -1,7 +1,8 @@
 """The interface to the controller's database. It exposes frozen `model` values, never table rows.
 
-Repositories are synchronous and exist for one transaction. `Store` runs a function over them in a worker thread or, in
-tests, inline. Keys and assignments are encrypted at rest, and callers see them decrypted.
+Each repository is declared once, in `repositories`. Repositories are synchronous and exist for one transaction. `Store`
+runs a function over them in a worker thread or, in tests, inline. Keys and assignments are encrypted at rest, and
+callers see them decrypted.
 """
 
 from __future__ import annotations

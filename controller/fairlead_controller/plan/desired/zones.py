@@ -1,7 +1,8 @@
 """Adds a cluster's DNS zones to assignments that were built without regard to the zones' content.
 
 A changed record affects three entries of a node: the zone file, the Corefile and the check that CoreDNS has loaded
-them. They are replaced last, so that the cached components of every node stay valid.
+them. They are replaced last, so that the cached components of every node stay valid. Only `apply_zones` may
+read the content of zones, because a cached `ClusterContext` can be outdated.
 """
 
 from __future__ import annotations

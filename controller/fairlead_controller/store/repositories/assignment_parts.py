@@ -1,8 +1,10 @@
 """Splits an assignment into the parts that are stored separately, and joins them again. This module has no I/O.
 
-- Each shared file, such as a DNS zone, is stored once for all nodes.
+- Each shared file, such as a DNS zone, is stored once for all nodes. It exists while a node refers to it. Its ID
+  is an HMAC, which does not help to guess the content.
 - The base has the node's other entries.
-- The patch has the revision, and the files and connectivity checks that changed after the base was written.
+- The patch has the revision, and the files and connectivity checks that changed after the base was written. A patch
+  never removes an entry or contains a secret, so a replaced key cannot remain in a base.
 
 Each is a serialized `Assignment` message. A changed DNS record writes one shared file and a small patch for each node.
 Agents still receive ordinary assignments. A message for shared files would add a write per node and a second revision,
