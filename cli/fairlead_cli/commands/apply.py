@@ -15,7 +15,7 @@ from fairlead.client.source import read_source
 from fairlead_cli.commands.plan import print_plan
 from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client
 from fairlead_cli.connection.lookup import get_cluster
-from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, ClusterPlan, find_route, is_bundle_failure
+from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, ClusterPlan, find_image_origin, is_bundle_failure
 from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.operation import (
     OperationRun,
@@ -113,7 +113,7 @@ def apply(
     try:
         response = _submit(run, request)
     except Refused as refusal:
-        if not (is_bundle_failure(refusal) and find_route(context).is_known):
+        if not (is_bundle_failure(refusal) and find_image_origin(context).is_known):
             raise
         from fairlead_cli.install.added_images import add_missing_images  # slow to import
 

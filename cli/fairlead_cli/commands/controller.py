@@ -271,7 +271,7 @@ def _run_on_server(context: typer.Context, is_takeover: bool = False) -> None:
     from fairlead_cli.install.access import FleetAccess
     from fairlead_cli.install.administration import parse_command, plan_command
     from fairlead_cli.install.takeover.steps import TakeoverPlanner
-    from fairlead_cli.local_state.image_origin import build_route, store_route
+    from fairlead_cli.local_state.image_origin import build_image_origin, store_image_origin
 
     options: _GroupOptions = context.obj
     words = [context.command.name or "", *list_arguments(context)]
@@ -285,7 +285,7 @@ def _run_on_server(context: typer.Context, is_takeover: bool = False) -> None:
             if is_takeover
             else plan_command(command, images, access)
         )
-        route = build_route(
+        image_origin = build_image_origin(
             server.host.target, options.ssh_config, options.password_file, options.source, options.bundle
         )
         run_plan(
@@ -294,7 +294,7 @@ def _run_on_server(context: typer.Context, is_takeover: bool = False) -> None:
             options.dry_run,
             options.yes,
             options.output,
-            lambda: store_route(access.context, route),
+            lambda: store_image_origin(access.context, image_origin),
         )
 
 

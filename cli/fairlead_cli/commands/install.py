@@ -183,7 +183,7 @@ def install(
     from fairlead_cli.install.nodes import JoinOptions
     from fairlead_cli.install.spec import read_name_and_kubernetes_release
     from fairlead_cli.install.upgrade import plan_upgrade
-    from fairlead_cli.local_state.image_origin import build_route, store_route
+    from fairlead_cli.local_state.image_origin import build_image_origin, store_image_origin
 
     _validate_install_options(upgrade=upgrade, images_only=images_only, acme=acme, web_port=web_port)
     release = kubernetes
@@ -204,9 +204,14 @@ def install(
             plan = plan_missing_images(images, access, Path(file))
         else:
             plan = Installation(servers, images, access, Path(file), address, join, web_port, acme).build_plan()
-        route = build_route(servers[0].host.target, ssh_config, password_file, source, bundle)
+        origin = build_image_origin(servers[0].host.target, ssh_config, password_file, source, bundle)
         run_plan(
-            format_command(context), plan, dry_run, yes, output, lambda: store_route(access.context, route, upgrade)
+            format_command(context),
+            plan,
+            dry_run,
+            yes,
+            output,
+            lambda: store_image_origin(access.context, origin, upgrade),
         )
 
 

@@ -10,7 +10,7 @@ import typer
 from fairlead.api.v1 import clusters_pb2
 from fairlead.client.source import read_source
 from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS, Client
-from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, announce_download, find_route
+from fairlead_cli.framework.bundle_check import BUNDLE_CHECK, announce_download, find_image_origin
 from fairlead_cli.framework.free_nodes import report_free_nodes
 from fairlead_cli.framework.missing_images import MissingImagesResult, find_missing_images
 from fairlead_cli.framework.options import (
@@ -115,15 +115,15 @@ def print_plan(
 
 def _is_bundle_insufficient(context: typer.Context, plan: clusters_pb2.PlanClusterResponse) -> bool:
     """Return whether `apply` would import from a bundle file that cannot provide the plan's images."""
-    route = find_route(context)
-    if not route.bundle or "://" in route.bundle:  # a plan downloads nothing
+    origin = find_image_origin(context)
+    if not origin.bundle or "://" in origin.bundle:  # a plan downloads nothing
         return False
     from fairlead_cli.install.access import FleetAccess  # slow to import
     from fairlead_cli.install.added_images import order_added_images, plan_order
 
     access = FleetAccess("", context=contexts.find(get_global_options(context).context))
     try:
-        with plan_order(order_added_images(access, plan), route, access, "", "") as steps:
+        with plan_order(order_added_images(access, plan), origin, access, "", "") as steps:
             return not steps.steps
     except FairleadError:
         return True

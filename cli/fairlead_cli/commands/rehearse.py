@@ -10,7 +10,7 @@ import typer
 from fairlead.api.v1 import clusters_pb2, rehearsals_pb2
 from fairlead.client.source import read_source
 from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS
-from fairlead_cli.framework.bundle_check import find_route
+from fairlead_cli.framework.bundle_check import find_image_origin
 from fairlead_cli.framework.options import SpecFileOption, create_command_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.console import colorize, is_terminal, print_err
@@ -81,7 +81,7 @@ def _rehearse_with_images(
     try:
         return _submit(context, request)
     except Refused as refusal:
-        if refusal.reason != Reason.IMAGE_NOT_PULLED or not find_route(context).is_known:
+        if refusal.reason != Reason.IMAGE_NOT_PULLED or not find_image_origin(context).is_known:
             raise
         from fairlead_cli.install.added_images import add_missing_images  # slow to import
 

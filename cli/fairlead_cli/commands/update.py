@@ -13,7 +13,7 @@ from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.commands.install import PasswordOption, SkipCheckOption, SourceOption, SshConfigOption, open_bundle
 from fairlead_cli.connection.client import Client
 from fairlead_cli.connection.lookup import get_cluster
-from fairlead_cli.framework.bundle_check import find_route
+from fairlead_cli.framework.bundle_check import find_image_origin
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.operation import Operation, OperationRun, format_command
 from fairlead_cli.framework.options import (
@@ -27,7 +27,7 @@ from fairlead_cli.framework.options import (
 )
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.image_origin import build_route
+from fairlead_cli.local_state.image_origin import build_image_origin
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.errors import Invalid, Refused
@@ -122,9 +122,9 @@ def update(
     run = OperationRun(context, output=output)
     cluster = run_with_client(context, partial(_find_cluster, name=name or find_only_cluster(context)))
     opened = open_bundle(bundle, "", source)
-    route = find_route(context).override(build_route(host, ssh_config, password_file, source, bundle))
+    origin = find_image_origin(context).override(build_image_origin(host, ssh_config, password_file, source, bundle))
     document = opened.opened.document if opened and opened.opened else None
-    options = UpdateOptions(route, run.program, kubernetes, [item.lower() for item in only or ()], rebuild, document)
+    options = UpdateOptions(origin, run.program, kubernetes, [item.lower() for item in only or ()], rebuild, document)
     survey = run_with_client(context, partial(survey_cluster, cluster, options))
     if check or not survey.has_updates:
         print_result(output, _to_document(survey), lambda: format_survey(survey) + format_advice(survey))

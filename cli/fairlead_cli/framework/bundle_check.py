@@ -9,7 +9,7 @@ import typer
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.framework.options import get_global_options
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.image_origin import SupplyRoute, read_route
+from fairlead_cli.local_state.image_origin import ImageOrigin, read_image_origin
 from fairlead_cli.render.findings import has_errors
 from fairlead_wire.errors import FairleadError
 
@@ -17,9 +17,9 @@ BUNDLE_CHECK = "bundle"
 ClusterPlan = clusters_pb2.PlanClusterResponse
 
 
-def find_route(context: typer.Context) -> SupplyRoute:
+def find_image_origin(context: typer.Context) -> ImageOrigin:
     """Return how the images of the command's fleet were obtained."""
-    return read_route(contexts.find(get_global_options(context).context))
+    return read_image_origin(contexts.find(get_global_options(context).context))
 
 
 def is_bundle_failure(error: FairleadError) -> bool:
@@ -39,10 +39,10 @@ def remove_bundle_findings(plan: ClusterPlan) -> list[str]:
 def announce_download(context: typer.Context, plan: ClusterPlan, skipped: Collection[str]) -> None:
     """Replace the error about missing images with a note, if `apply` can obtain them."""
     findings = [item for item in plan.findings if item.check == BUNDLE_CHECK and item.check not in skipped]
-    if not (has_errors(findings) and plan.images and (route := find_route(context)).is_known):
+    if not (has_errors(findings) and plan.images and (origin := find_image_origin(context)).is_known):
         return
-    way = f"imports the missing images from {route.bundle}"
-    if not route.bundle:
-        origin = "source code" if route.source == "source" else "upstream"
-        way = f"obtains the missing images from {origin}, on {route.host or 'this server'}"
+    way = f"imports the missing images from {origin.bundle}"
+    if not origin.bundle:
+        source = "source code" if origin.source == "source" else "upstream"
+        way = f"obtains the missing images from {source}, on {origin.host or 'this server'}"
     plan.notes.append(f"{' '.join(remove_bundle_findings(plan))} `apply` first {way}.")

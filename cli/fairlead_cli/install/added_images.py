@@ -18,7 +18,7 @@ from fairlead_cli.builder.variant import ImageSource
 from fairlead_cli.bundle.open_verified import open_verified_bundle
 from fairlead_cli.bundle.upload import import_images
 from fairlead_cli.connection.lookup import get_cluster, list_nodes
-from fairlead_cli.framework.bundle_check import ClusterPlan, find_route
+from fairlead_cli.framework.bundle_check import ClusterPlan, find_image_origin
 from fairlead_cli.framework.operation import format_command
 from fairlead_cli.framework.options import get_global_options
 from fairlead_cli.images.upload import list_fleet_images
@@ -32,7 +32,7 @@ from fairlead_cli.install.images import choose_images, create_reporter, list_out
 from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.image_origin import SupplyRoute, store_route
+from fairlead_cli.local_state.image_origin import ImageOrigin, store_image_origin
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_wire.display.formatting import get_short_name
@@ -73,11 +73,11 @@ def add_missing_images(context: typer.Context, plan: ClusterPlan) -> bool:
     order = order_added_images(access, plan)
     then = f"{options.program} bundle import bundle.tar && {access.retry_command}"
     on_host = f"{options.program} install HOST --images-only -f {shlex.quote(str(context.params['file']))}"
-    route = find_route(context)
-    with plan_order(order, route, access, then, on_host) as steps:
+    origin = find_image_origin(context)
+    with plan_order(order, origin, access, then, on_host) as steps:
         if steps.changes:
             print_err(f"The spec needs {order.describe()}.\n\n{steps.format_changes()}\n")
-        run_order(steps, route, access)
+        run_order(steps, origin, access)
     return bool(order.references)
 
 
@@ -105,37 +105,39 @@ def order_added_images(access: FleetAccess, plan: ClusterPlan) -> ImageOrder:
 
 
 @contextmanager
-def plan_order(order: ImageOrder, route: SupplyRoute, access: FleetAccess, then: str, on_host: str) -> Iterator[Plan]:
+def plan_order(order: ImageOrder, origin: ImageOrigin, access: FleetAccess, then: str, on_host: str) -> Iterator[Plan]:
     """Yield the steps that obtain and import the images, and keep their SSH connection open.
 
-    If the route does not work, the error has the command that creates a bundle, followed by `then`.
+    If the images cannot be obtained from `origin`, the error has the command that creates a bundle, followed by `then`.
     `on_host` is a command that obtains the images on the server HOST, and accepts --skip-check.
     """
     plan = Plan()
     advice = f"On a machine with Docker and internet access, run `{order.format_bundle_command()}`. Then run `{then}`."
     if not order.references:
         yield plan
-    elif route.bundle:
+    elif origin.bundle:
         with _add_next_step(advice):
-            _add_bundle_step(plan, order, open_bundle_option(route.bundle, "", create_reporter(lambda _: None)), access)
+            _add_bundle_step(
+                plan, order, open_bundle_option(origin.bundle, "", create_reporter(lambda _: None)), access
+            )
         yield plan
-    elif route.host is None:
+    elif origin.host is None:
         raise Refused(
             f"The fleet needs {order.describe()}, but this machine has no record of the controller's server.",
             f"Run `{on_host}`, where HOST is that server. Without SSH: {advice}",
             reason=Reason.IMAGE_NOT_FOUND,
         )
     else:
-        with _open_builder(plan, order, route, access, advice, on_host):
+        with _open_builder(plan, order, origin, access, advice, on_host):
             yield plan
 
 
-def run_order(plan: Plan, route: SupplyRoute, access: FleetAccess) -> None:
+def run_order(plan: Plan, origin: ImageOrigin, access: FleetAccess) -> None:
     """Run the steps of `plan_order` with a progress display, and remember a server that has built the images."""
     if plan.steps:
         run_with_display(EscapingConsole(stderr=True), plan.steps, access.retry_command)
-        if not route.bundle:
-            store_route(access.context, route)
+        if not origin.bundle:
+            store_image_origin(access.context, origin)
 
 
 @contextmanager
@@ -169,18 +171,18 @@ def _add_bundle_step(plan: Plan, order: ImageOrder, source: BundleSource, access
 
 @contextmanager
 def _open_builder(
-    plan: Plan, order: ImageOrder, route: SupplyRoute, access: FleetAccess, advice: str, on_host: str
+    plan: Plan, order: ImageOrder, origin: ImageOrigin, access: FleetAccess, advice: str, on_host: str
 ) -> Iterator[None]:
-    config, password = (Path(path) if path else None for path in (route.ssh_config, route.password_file))
+    config, password = (Path(path) if path else None for path in (origin.ssh_config, origin.password_file))
     fleet = access.get_context()
     with ExitStack() as stack:
         with _add_next_step(f"If the controller has moved to the server HOST, run `{on_host}`. Without SSH: {advice}"):
-            print_err(f"Checking {route.host or 'this server'}…")
+            print_err(f"Checking {origin.host or 'this server'}…")
             [server] = inspect_servers(
-                stack.enter_context(connect_hosts([route.host] if route.host else [], config, password))
+                stack.enter_context(connect_hosts([origin.host] if origin.host else [], config, password))
             )
             checks.require_no_failures(checks.check_fleet([server], fleet.fleet_id))
-            images = choose_images(server, None, order.kubernetes, cast(ImageSource | None, route.source or None))
+            images = choose_images(server, None, order.kubernetes, cast(ImageSource | None, origin.source or None))
             connect_controller(images, access)
         images = images.select(order.references, order.is_rebuild)
         if others := sorted(set(order.platforms) - set(images.platforms)):

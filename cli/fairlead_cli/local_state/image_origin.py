@@ -18,8 +18,12 @@ from fairlead_wire.util.atomic_files import write_private
 
 
 @dataclass(frozen=True)
-class SupplyRoute:
-    """The values of an installation's options. `host` is "" for this machine, or None if the server is unknown."""
+class ImageOrigin:
+    """Where a fleet's images come from: a bundle, or a build on the controller's server.
+
+    The fields are options of `fairlead install`, and the keys of the stored file. `host` is "" for this machine, or
+    None if the server is unknown.
+    """
 
     host: str | None = None
     ssh_config: str = ""
@@ -32,43 +36,43 @@ class SupplyRoute:
         """Whether there is a way to obtain images."""
         return self.host is not None or bool(self.bundle)
 
-    def override(self, options: SupplyRoute) -> SupplyRoute:
-        """Return the route with the options that are set. A source replaces a bundle, and a bundle a source."""
-        route = replace(self, source="", bundle="") if options.source or options.bundle else self
+    def override(self, options: ImageOrigin) -> ImageOrigin:
+        """Return the origin with the options that are set. A source replaces a bundle, and a bundle a source."""
+        origin = replace(self, source="", bundle="") if options.source or options.bundle else self
         given = {name: value for name, value in asdict(options).items() if value}
-        return replace(route, **given) if options.host is None else replace(route, **given | {"host": options.host})
+        return replace(origin, **given) if options.host is None else replace(origin, **given | {"host": options.host})
 
 
-def build_route(
+def build_image_origin(
     host: str | None, ssh_config: Path | None, password_file: Path | None, source: str | None, bundle: str | None
-) -> SupplyRoute:
-    """Return the route for a command's options, with paths that work in any directory."""
+) -> ImageOrigin:
+    """Return the origin for a command's options, with paths that work in any directory."""
     config, password = (str(path.absolute()) if path else "" for path in (ssh_config, password_file))
     location = str(Path(bundle).absolute()) if bundle and "://" not in bundle else bundle
-    return SupplyRoute(host, config, password, source or "", location or "")
+    return ImageOrigin(host, config, password, source or "", location or "")
 
 
-def read_route(context: Context) -> SupplyRoute:
-    """Return the stored route, which is unknown if the file is missing or damaged."""
+def read_image_origin(context: Context) -> ImageOrigin:
+    """Return the stored origin, which is unknown if the file is missing or damaged."""
     try:
-        route = SupplyRoute(**json.loads(_get_path(context).read_bytes()))
+        origin = ImageOrigin(**json.loads(_get_path(context).read_bytes()))
     except (OSError, ValueError, TypeError, RecursionError, Invalid):
-        return SupplyRoute()
-    is_text = all(isinstance(value, str) for value in vars(replace(route, host=route.host or "")).values())
-    return route if is_text and route.source in ("", "upstream", "source") else SupplyRoute()
+        return ImageOrigin()
+    is_text = all(isinstance(value, str) for value in vars(replace(origin, host=origin.host or "")).values())
+    return origin if is_text and origin.source in ("", "upstream", "source") else ImageOrigin()
 
 
-def store_route(context: Context | None, options: SupplyRoute, is_upgrade: bool = False) -> None:
+def store_image_origin(context: Context | None, options: ImageOrigin, is_upgrade: bool = False) -> None:
     """Store the options of a command that has used the controller's server. A failure only loses the convenience."""
     if context is None:
         return
-    route = read_route(context).override(options)
+    origin = read_image_origin(context).override(options)
     if is_upgrade:  # An earlier bundle is for another version of Fairlead.
-        route = replace(route, bundle=options.bundle)
-    if "?" in route.bundle:  # A signed URL is a secret, and expires. The fleet still depends on bundles.
-        route = replace(route, bundle=re.sub(r"\?[^#]*", "", route.bundle))
+        origin = replace(origin, bundle=options.bundle)
+    if "?" in origin.bundle:  # A signed URL is a secret, and expires. The fleet still depends on bundles.
+        origin = replace(origin, bundle=re.sub(r"\?[^#]*", "", origin.bundle))
     with suppress(OSError, Invalid):
-        write_private(_get_path(context), json.dumps(asdict(route), indent=2).encode())
+        write_private(_get_path(context), json.dumps(asdict(origin), indent=2).encode())
 
 
 def _get_path(context: Context) -> Path:

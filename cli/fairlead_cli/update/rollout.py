@@ -49,7 +49,7 @@ class UpdateRollout:
             return None
         then = f"{self.run.program} update {self.survey.cluster} --bundle bundle.tar"
         then += f" --kubernetes {plan.kubernetes_version}" if plan.HasField("upgrade") else ""
-        if order.is_rebuild and self.options.route.bundle and not self.options.bundle:
+        if order.is_rebuild and self.options.origin.bundle and not self.options.bundle:
             raise Refused(
                 "The fleet's images come from a bundle, which cannot have later Debian packages. Nothing was changed.",
                 f"Run `{order.format_bundle_command()}`, then `{then}`. To build on the server, add `--from upstream`.",
@@ -57,14 +57,14 @@ class UpdateRollout:
             )
         preview = format_plan_changes(plan) if plan.moves else []
         on_host = f"{self.access.retry_command} --host HOST"
-        with plan_order(order, self.options.route, self.access, then, on_host) as steps:
+        with plan_order(order, self.options.origin, self.access, then, on_host) as steps:
             images = ["", steps.format_changes()] if steps.changes else []
             print_err("\n".join((*images, *preview, *self._announce_rebuilds(order), "")))
             if dry_run:
                 return None
             if not yes:
                 require_consent(f"Update cluster {self.survey.cluster}?")
-            run_order(steps, self.options.route, self.access)
+            run_order(steps, self.options.origin, self.access)
         final = self._fetch_plan(order.references)
         if final.unchanged:
             return None

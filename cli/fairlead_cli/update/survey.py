@@ -16,7 +16,7 @@ from fairlead_cli.bundle.kubernetes_release import FAIRLEAD_IMAGES
 from fairlead_cli.connection.client import Client
 from fairlead_cli.connection.lookup import list_nodes
 from fairlead_cli.images.running import list_running_images
-from fairlead_cli.local_state.image_origin import SupplyRoute
+from fairlead_cli.local_state.image_origin import ImageOrigin
 from fairlead_cli.system import shipped_files
 from fairlead_cli.update import choices
 from fairlead_cli.update.debian import DebianUpdates, find_debian_updates
@@ -38,7 +38,7 @@ from fairlead_wire.protocol.facts import parse_version
 class UpdateOptions:
     """The selection on the command line. With a `bundle`, its images are the only candidates."""
 
-    route: SupplyRoute
+    origin: ImageOrigin
     program: str = "fairlead"
     kubernetes: str = ""
     only: Sequence[str] = ()
@@ -108,7 +108,7 @@ async def survey_cluster(cluster: clusters_pb2.Cluster, options: UpdateOptions, 
     rebuilds = {image: packages for image, packages in debian.packages.items() if image in cluster.images}
     if options.rebuild:
         built = (image for image in cluster.images if recipes.recipes[image].kind == "dockerfile")
-        is_source = options.route.source == "source"
+        is_source = options.origin.source == "source"
         rebuilds = {image: () for image in built if is_source or not recipes.recipes[image].upstream} | rebuilds
     if unpatchable:
         rebuilds = {
@@ -119,7 +119,7 @@ async def survey_cluster(cluster: clusters_pb2.Cluster, options: UpdateOptions, 
         advice.append(Advice("apply", reason, f"{options.program} apply -f FILE"))
     if not debian.packages.keys().isdisjoint(FAIRLEAD_IMAGES) and not any(item.code == "fairlead" for item in advice):
         reason = "Debian has security updates for Fairlead's controller and agent images."
-        advice.append(Advice("fairlead", reason, _format_upgrade_command(options.route, "upstream")))
+        advice.append(Advice("fairlead", reason, _format_upgrade_command(options.origin, "upstream")))
     if newer := [item for item in tested if parse_version(get_series(item)) > parse_version(get_series(kubernetes))]:
         minor = get_series(newer[0])
         command = f"{options.program} update {name} --kubernetes {minor}"
@@ -158,7 +158,7 @@ def _list_offered(versions: Versions, kubernetes: str, options: UpdateOptions) -
             offered[KUBERNETES] = bundle.release.removeprefix("v")
         return PatchListing({name: (offered[name],) for name in versions.keys() & offered.keys()}, {})
     listing = list_patches(versions)
-    if options.route.source != "source":
+    if options.origin.source != "source":
         listing = find_published_patches(listing, versions)
     pinned = get_pinned_versions(f"v{kubernetes}")  # these are known without a network
     candidates = {name: (*listing.newer.get(name, ()), pinned.get(name, "")) for name in versions}
@@ -173,7 +173,7 @@ async def _list_advice(client: Client, cluster: str, options: UpdateOptions) -> 
     advice = []
     if parse_version(controller) < parse_version(version("fairlead")):
         reason = f"The controller runs Fairlead {controller}, and this CLI is version {version('fairlead')}."
-        advice.append(Advice("fairlead", reason, _format_upgrade_command(options.route)))
+        advice.append(Advice("fairlead", reason, _format_upgrade_command(options.origin)))
     elif old := [node for node in nodes if parse_version(node.agent_version) < parse_version(controller)]:
         reason = f"These agents are older than the controller: {', '.join(get_short_name(node.name) for node in old)}."
         advice.append(Advice("agents", reason, f"{options.program} agents upgrade"))
@@ -183,10 +183,10 @@ async def _list_advice(client: Client, cluster: str, options: UpdateOptions) -> 
     return advice
 
 
-def _format_upgrade_command(route: SupplyRoute, default_source: str = "") -> str:
+def _format_upgrade_command(origin: ImageOrigin, default_source: str = "") -> str:
     """Return the command that upgrades Fairlead. Later Debian packages need a build instead of a bundle."""
-    source = route.source or default_source
-    options = ["--bundle", "FILE"] if route.bundle else ["--from", source] if source else []
-    config = ["--ssh-config", route.ssh_config] if route.ssh_config else []
-    host = "HOST" if route.host is None else route.host
+    source = origin.source or default_source
+    options = ["--bundle", "FILE"] if origin.bundle else ["--from", source] if source else []
+    config = ["--ssh-config", origin.ssh_config] if origin.ssh_config else []
+    host = "HOST" if origin.host is None else origin.host
     return shlex.join(filter(None, ("fairlead", "install", host, "--upgrade", *options, *config)))

@@ -12,7 +12,7 @@ import pytest
 from fairlead_cli.commands.rehearse import UPGRADE_CHECKS
 from fairlead_cli.install import added_images
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.image_origin import SupplyRoute, store_route
+from fairlead_cli.local_state.image_origin import ImageOrigin, store_image_origin
 from fairlead_controller.plan.validation.upgrade.names import SKIPPABLE_CHECKS
 from fairlead_testing.controller.api_server import ThreadedServer, open_user_channel, run_responsive_agent
 from fairlead_testing.controller.cli_runner import Run
@@ -83,7 +83,7 @@ def use_bundle(beside: ThreadedServer, path: Path, release: str) -> None:
         beside.server.images.set_registry_endpoint("192.0.2.10:7072")
 
     beside.do(enable_registry())
-    store_route(contexts.find("test"), SupplyRoute(bundle=str(write_release_bundle(path, release))))
+    store_image_origin(contexts.find("test"), ImageOrigin(bundle=str(write_release_bundle(path, release))))
 
 
 @pytest.mark.slow

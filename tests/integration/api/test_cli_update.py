@@ -19,7 +19,7 @@ from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.image_origin import SupplyRoute, read_route, store_route
+from fairlead_cli.local_state.image_origin import ImageOrigin, read_image_origin, store_image_origin
 from fairlead_cli.update.debian import DebianUpdates
 from fairlead_testing.controller.fake_agent import report_all_healthy
 from fairlead_testing.images import small_bundle
@@ -222,7 +222,7 @@ def test_an_import_changes_no_version_until_an_update_uses_the_bundle(fleet):
 
 
 def test_an_air_gapped_fleet_is_told_which_bundle_to_create(fleet):
-    store_route(contexts.find("test"), SupplyRoute(bundle=str(write_release_bundle(Path("old")).absolute())))
+    store_image_origin(contexts.find("test"), ImageOrigin(bundle=str(write_release_bundle(Path("old")).absolute())))
     fleet.publish("runc", RUNC)
     fleet.run("update", "--only", "runc", "-y").expect_error(f"--with=runc={RUNC}", "--only=containerd", "--bundle")
     fleet.run("update", "--rebuild", "--only", "debian", "-y").expect_error("--refresh", "--only=kubelet")
@@ -256,18 +256,20 @@ def test_an_operator_cannot_update(fleet):
 
 
 def test_an_upgrade_without_a_bundle_forgets_that_of_the_previous_release(fleet):
-    store_route(contexts.find("test"), SupplyRoute(bundle="/bundles/old.tar"))
-    store_route(contexts.find("test"), SupplyRoute("web-1"), is_upgrade=True)
-    assert read_route(contexts.find("test")) == SupplyRoute("web-1")
+    store_image_origin(contexts.find("test"), ImageOrigin(bundle="/bundles/old.tar"))
+    store_image_origin(contexts.find("test"), ImageOrigin("web-1"), is_upgrade=True)
+    assert read_image_origin(contexts.find("test")) == ImageOrigin("web-1")
 
 
 def test_a_dry_run_does_not_change_how_images_are_obtained(fleet):
-    store_route(contexts.find("test"), SupplyRoute(bundle="https://files.example.test/b.tar?signature=1#sha256=ab"))
+    store_image_origin(
+        contexts.find("test"), ImageOrigin(bundle="https://files.example.test/b.tar?signature=1#sha256=ab")
+    )
     fleet.publish("runc", RUNC)
     fleet.succeed("update", "--from", "source", "--dry-run")
-    assert read_route(contexts.find("test")).bundle == "https://files.example.test/b.tar#sha256=ab"
+    assert read_image_origin(contexts.find("test")).bundle == "https://files.example.test/b.tar#sha256=ab"
     fleet.succeed("update", "--from", "source", "-y")
-    assert read_route(contexts.find("test")).bundle == ""
+    assert read_image_origin(contexts.find("test")).bundle == ""
 
 
 def test_apply_advises_only_working_commands_if_the_server_cannot_build(fleet):
@@ -281,11 +283,11 @@ def test_apply_advises_only_working_commands_if_the_server_cannot_build(fleet):
 
 
 def test_the_advice_of_apply_replaces_a_lost_server(fleet, monkeypatch):
-    store_route(contexts.find("test"), SupplyRoute("admin@lost"))
+    store_image_origin(contexts.find("test"), ImageOrigin("admin@lost"))
     monkeypatch.setattr("fairlead_cli.install.added_images.connect_hosts", Mock(side_effect=Unreachable("No route.")))
     Path("new spec.yaml").write_text(WITH_ADDRESS)
     fleet.follow_install_advice(fleet.run("apply", "-f", "new spec.yaml"))
-    assert read_route(contexts.find("test")).host == "admin@web-1"
+    assert read_image_origin(contexts.find("test")).host == "admin@web-1"
     fleet.succeed("apply", "-f", "new spec.yaml", "--no-wait")
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.bundle.reader import open_bundle
-from fairlead_cli.local_state.image_origin import SupplyRoute
+from fairlead_cli.local_state.image_origin import ImageOrigin
 from fairlead_cli.update import choices, survey
 from fairlead_testing.images.bundle_site import write_release_bundle
 from fairlead_wire.images.versions import get_pinned_versions, get_series
@@ -21,7 +21,7 @@ def test_a_minor_upgrade_uses_the_versions_of_its_bundle(tmp_path, monkeypatch, 
     etcd = f"{get_series(PINNED['etcd'])}.90"
     path = write_release_bundle(tmp_path / "bundle", "v1.37.2", ["kubelet", "etcd"], {"etcd": etcd})
     cluster = clusters_pb2.Cluster(kubernetes_version="v1.36.1", versions=get_pinned_versions("v1.36.1"))
-    options = survey.UpdateOptions(SupplyRoute(), kubernetes=option, bundle=open_bundle(path).document)
+    options = survey.UpdateOptions(ImageOrigin(), kubernetes=option, bundle=open_bundle(path).document)
     result = asyncio.run(survey.survey_cluster(cluster, options, Mock()))
     assert result.versions == PINNED | {"kubernetes": expected, "etcd": etcd}
 

@@ -22,7 +22,7 @@ from fairlead_cli.install.remaining_tasks import read_tasks
 from fairlead_cli.install.spec import read_name_and_kubernetes_release
 from fairlead_cli.kubeconfigs import credential_cache, credential_fallback, credential_plugin, emergency_kubeconfig
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.image_origin import read_route
+from fairlead_cli.local_state.image_origin import read_image_origin
 from fairlead_cli.main import main
 from fairlead_controller.plan.validation.component_options import get_no_schemas
 from fairlead_controller.spec import source as sources
@@ -66,11 +66,11 @@ def test_context_and_recovery_files_of_the_server_are_found(home, server):
 
 def test_open_tasks_and_image_source_are_read_completely(release, home):
     if release.version < (0, 5, 0):
-        assert (read_tasks(contexts.find()), read_route(contexts.find()).is_known) == ([], False)
+        assert (read_tasks(contexts.find()), read_image_origin(contexts.find()).is_known) == ([], False)
         return
     [directory] = home.glob(".config/fairlead/recovery/*")
     recorded = [json.loads((directory / name).read_text()) for name in ("tasks.json", "image-source.json")]
-    current = [[asdict(task) for task in read_tasks(contexts.find())], asdict(read_route(contexts.find()))]
+    current = [[asdict(task) for task in read_tasks(contexts.find())], asdict(read_image_origin(contexts.find()))]
     assert select_recorded(current, recorded) == recorded
 
 
