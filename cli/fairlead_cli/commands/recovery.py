@@ -28,6 +28,7 @@ from fairlead_cli.local_state import contexts
 from fairlead_cli.local_state.recovery_files import get_recovery_directory
 from fairlead_cli.recovery import choices
 from fairlead_cli.recovery.choices import Choice, Loss, Situation
+from fairlead_cli.recovery.steps import NEW, Placeholder, Step
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Invalid, Missing, Refused, Unreachable
@@ -85,10 +86,9 @@ def _print_templates(context: typer.Context, situation: Situation, output: Outpu
     program = get_global_options(context).program
     templates = {loss: choices.list_templates(loss, situation) for loss in choices.list_losses(situation)}
     entries = [
-        {"loss": loss.value, "commands": [f"{program} {command}" for command in commands]}
-        for loss, commands in templates.items()
+        {"loss": loss.value, "commands": [step.format(program) for step in steps]} for loss, steps in templates.items()
     ]
-    lines = (f"{choices.TITLES[loss]}:\n{_format_commands(context, commands)}" for loss, commands in templates.items())
+    lines = (f"{choices.TITLES[loss]}:\n{_format_steps(context, steps)}" for loss, steps in templates.items())
     print_result(output, {"choices": entries}, lambda: "\n".join(lines))
 
 
@@ -186,7 +186,7 @@ def _choose_snapshot(context: typer.Context, cluster: str) -> Choice:
 
 
 def _choose_repair(context: typer.Context, situation: Situation) -> Choice:
-    from fairlead_cli.install.takeover.next_steps import list_repair_commands  # imports pydantic
+    from fairlead_cli.install.takeover.next_steps import list_repair_steps  # imports pydantic
 
     damaged = [
         (f"{', '.join(failed)} (cluster {get_short_name(cluster.name)})", cluster)
@@ -204,15 +204,20 @@ def _choose_repair(context: typer.Context, situation: Situation) -> Choice:
     cluster = _select("Which server?", damaged)
     name = get_short_name(cluster.name)
     config = run_with_client(context, lambda client: get_config(client, name))
-    commands = list_repair_commands(cluster, config, situation.nodes)
-    step = _select_choice("Run these steps in order. Which is next?", choices.list_repair_choices(commands, name))
-    if "SNAPSHOT" in step.command:
-        return replace(_choose_snapshot(context, name), next_steps=step.next_steps)
-    if "NEW" in step.command:
-        is_node = "--with" in step.command
-        server = _ask_host("Name of the new node" if is_node else "SSH destination of the new server ([USER@]HOST)")
-        return replace(step, command=[server if word == "NEW" else word for word in step.command])
-    return step
+    steps = list_repair_steps(cluster, config, situation.nodes)
+    choice = _select_choice("Run these steps in order. Which is next?", choices.list_repair_choices(steps, name))
+    return _fill_placeholder(context, choice, name)
+
+
+def _fill_placeholder(context: typer.Context, choice: Choice, cluster: str) -> Choice:
+    """Prompt for the value that a repair step is missing, and return the complete command."""
+    if choice.placeholder is None:
+        return choice
+    if choice.placeholder is Placeholder.SNAPSHOT:
+        return replace(_choose_snapshot(context, cluster), next_steps=choice.next_steps)
+    is_node = choice.placeholder is Placeholder.NEW_NODE
+    server = _ask_host("Name of the new node" if is_node else "SSH destination of the new server ([USER@]HOST)")
+    return replace(choice, command=[server if word == NEW else word for word in choice.command], placeholder=None)
 
 
 def _choose_takeover(context: typer.Context, situation: Situation) -> Choice:
@@ -260,12 +265,12 @@ def _run_choice(context: typer.Context, choice: Choice) -> None:
     if code:
         raise typer.Exit(code)
     if choice.next_steps:
-        print_err(f"\nNext steps:\n{_format_commands(context, choice.next_steps)}")
+        print_err(f"\nNext steps:\n{_format_steps(context, choice.next_steps)}")
 
 
-def _format_commands(context: typer.Context, commands: Sequence[str]) -> str:
+def _format_steps(context: typer.Context, steps: Sequence[Step]) -> str:
     program = get_global_options(context).program
-    return "\n".join(f"  {line}" if line.startswith("#") else f"  {program} {line}" for line in commands)
+    return "\n".join(f"  {step.format(program)}" for step in steps)
 
 
 def _select_cluster(situation: Situation) -> str:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from itertools import takewhile
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, snapshots_pb2, volumes_pb2
+from fairlead_cli.recovery.steps import NEW, CommandStep, ManualStep, Placeholder, Step
 from fairlead_cli.render.snapshots import format_places
 from fairlead_wire.display.formatting import format_size, format_time_ago, get_short_name
 
@@ -53,11 +52,12 @@ class Situation:
 
 @dataclass(frozen=True)
 class Choice:
-    """A candidate. `command` has the arguments after `fairlead`, and `next_steps` has the commands that follow it."""
+    """A candidate. `command` has the arguments after `fairlead`, and `next_steps` has the steps that follow it."""
 
     label: str
     command: Sequence[str]
-    next_steps: Sequence[str] = ()
+    next_steps: Sequence[Step] = ()
+    placeholder: Placeholder | None = None
 
 
 def list_losses(situation: Situation) -> list[Loss]:
@@ -69,20 +69,22 @@ def list_losses(situation: Situation) -> list[Loss]:
     return [*Loss]
 
 
-def list_templates(loss: Loss, situation: Situation) -> list[str]:
+def list_templates(loss: Loss, situation: Situation) -> list[Step]:
     """Return the commands for a kind of loss, with uppercase placeholders, for a user without a terminal."""
     if loss is Loss.VOLUME:
-        return ["volume ls", "volume restore CLAIM"]
+        return [CommandStep(("volume", "ls")), CommandStep(("volume", "restore", "CLAIM"))]
     if loss is Loss.OBJECTS:
-        return ["snapshot ls CLUSTER", "snapshot restore SNAPSHOT"]
+        return [CommandStep(("snapshot", "ls", "CLUSTER")), CommandStep(("snapshot", "restore", "SNAPSHOT"))]
     if loss is Loss.SERVER:
         lost = list_failed_nodes(situation.nodes)
-        return ["node add NEW --cluster CLUSTER", f"node replace {lost[0] if len(lost) == 1 else 'NODE'} --with NEW"]
+        node = lost[0] if len(lost) == 1 else "NODE"
+        add = CommandStep(("node", "add", NEW, "--cluster", "CLUSTER"))
+        return [add, CommandStep(("node", "replace", node, "--with", NEW))]
     if loss is Loss.CONTROLLER:
-        return [shlex.join(build_takeover(next(iter(situation.survivors), "SURVIVING_SERVER")).command)]
+        return [CommandStep(build_takeover(next(iter(situation.survivors), "SURVIVING_SERVER")).command)]
     options = {"--key-file": situation.key_path or "seal.key", "--s3-credentials-file": "FILE"}
-    restore = build_controller_restore("NEW", "s3://BUCKET/PREFIX", options)
-    return [shlex.join(restore.command), *restore.next_steps]
+    restore = build_controller_restore(NEW, "s3://BUCKET/PREFIX", options)
+    return [CommandStep(restore.command), *restore.next_steps]
 
 
 def list_volume_choices(listing: volumes_pb2.ListVolumesResponse, cluster: str, now: float) -> list[Choice]:
@@ -137,15 +139,18 @@ def list_failed_nodes(nodes: Sequence[nodes_pb2.Node], cluster: str | None = Non
     return [get_short_name(node.name) for node in failed if cluster in (None, node.cluster)]
 
 
-def list_repair_choices(commands: Sequence[str], cluster: str) -> list[Choice]:
+def list_repair_choices(repair: Sequence[Step], cluster: str) -> list[Choice]:
     """Return the steps of a cluster's repair. Each can be chosen, because the user may have done the earlier ones.
 
-    A comment in `commands` is a manual step. The commands after it are only listed as next steps.
+    A manual step and the commands after it are only listed as next steps.
     """
-    steps = [command.removeprefix("fairlead ") for command in commands]
-    steps.append(shlex.join(build_missing_volumes(cluster).command))
-    runnable = takewhile(lambda step: not step.startswith("#"), steps)
-    return [Choice(f"fairlead {step}", shlex.split(step), steps[index + 1 :]) for index, step in enumerate(runnable)]
+    steps = [*repair, CommandStep(build_missing_volumes(cluster).command)]
+    choices = []
+    for index, step in enumerate(steps):
+        if isinstance(step, ManualStep):
+            break
+        choices.append(Choice(step.format(), step.arguments, steps[index + 1 :], step.placeholder))
+    return choices
 
 
 def list_rebuild_choices(situation: Situation) -> list[Choice]:
@@ -164,4 +169,4 @@ def build_controller_restore(host: str, origin: str, options: Mapping[str, str])
     """Return the first step after the loss of all servers. Options without a value are omitted."""
     words = [word for option, value in options.items() if value for word in (option, value)]
     command = ("controller", "--host", host, "restore", "--from", origin, *words)
-    return Choice(TITLES[Loss.EVERYTHING], command, ["cluster rebuild CLUSTER"])
+    return Choice(TITLES[Loss.EVERYTHING], command, [CommandStep(("cluster", "rebuild", "CLUSTER"))])

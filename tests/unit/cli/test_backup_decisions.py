@@ -8,6 +8,7 @@ from fairlead_cli.commands.backups import format_settings
 from fairlead_cli.recovery import choices
 from fairlead_cli.recovery.backup_coverage import BackupFacts, Coverage, assess_coverage
 from fairlead_cli.recovery.backup_table import format_coverage
+from fairlead_cli.recovery.steps import CommandStep, ManualStep
 from fairlead_cli.render.volumes import format_progress
 
 S3 = backups_pb2.S3Storage(url="s3://b/p", endpoint="https://s3.test", has_private_ca=True, use_proxy=True)
@@ -71,8 +72,9 @@ def test_damaged_and_unreachable_snapshots_are_not_offered():
 
 
 def test_step_after_a_manual_edit_is_never_run():
-    [choice] = choices.list_repair_choices(["fairlead cluster recover main", "# edit", "fairlead apply"], "main")
-    assert choice.next_steps[:2] == ["# edit", "apply"]
+    steps = [CommandStep(("cluster", "recover", "main")), ManualStep("edit"), CommandStep(("apply",))]
+    [choice] = choices.list_repair_choices(steps, "main")
+    assert [step.format() for step in choice.next_steps[:2]] == ["# edit", "fairlead apply"]
 
 
 def test_only_a_cluster_without_a_reachable_node_is_rebuilt():

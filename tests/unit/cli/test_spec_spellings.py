@@ -21,7 +21,7 @@ from fairlead_cli.install.connections import Topology, list_open_ports
 from fairlead_cli.install.https import enable_https
 from fairlead_cli.install.removal import list_volume_directories
 from fairlead_cli.install.spec import read_name_and_kubernetes_release
-from fairlead_cli.install.takeover.next_steps import list_repair_commands
+from fairlead_cli.install.takeover.next_steps import list_repair_steps
 from fairlead_cli.kubeconfigs.routes import list_other_addresses
 from fairlead_controller.offline.disk import compute_reserve_bytes
 from fairlead_controller.offline.images import list_spec_images
@@ -121,7 +121,7 @@ def run_readers(choose):
         "install --acme": parse_spec_text(enable_https(source.spec_yaml, "ops@example.co.uk")),
         "install --upgrade": compute_reserve_bytes(config, "", 1000 << 30),
         "node add": list_open_ports(Topology("192.0.2.1", config), is_control_plane=True),
-        "controller restore": list_repair_commands(clusters_pb2.Cluster(name="clusters/main"), config, NODES),
+        "controller restore": list_repair_steps(clusters_pb2.Cluster(name="clusters/main"), config, NODES),
         "uninstall": list_volume_directories(config),
     }
 

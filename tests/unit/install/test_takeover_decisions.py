@@ -4,7 +4,7 @@ import pytest
 
 from fairlead.api.v1 import clusters_pb2, nodes_pb2
 from fairlead_cli.install.checks import check_fleet
-from fairlead_cli.install.takeover.next_steps import list_repair_commands
+from fairlead_cli.install.takeover.next_steps import list_repair_steps
 from fairlead_cli.install.takeover.survivor import Survivor, check_survivor
 from fairlead_testing.install_servers import build_server
 from fairlead_testing.planner.spec_text import parse_config
@@ -66,7 +66,7 @@ def test_repair_commands_depend_on_the_quorum(roles, selector, verbs):
         )
         for number, role in enumerate(roles)
     ]
-    commands = list_repair_commands(cluster, config, nodes)
+    commands = [step.format() for step in list_repair_steps(cluster, config, nodes)]
     assert [command.split()[2] for command in commands if not command.startswith("#")] == verbs.split()
 
 

@@ -28,7 +28,7 @@ from fairlead_cli.install.images import ImageSupply
 from fairlead_cli.install.installation import INCOMPLETE
 from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.refill import wait_for_refill
-from fairlead_cli.install.takeover.next_steps import list_repair_commands
+from fairlead_cli.install.takeover.next_steps import list_repair_steps
 from fairlead_cli.install.takeover.survivor import Survivor, check_survivor, inspect_survivor
 from fairlead_cli.local_state import contexts, recovery_files
 from fairlead_wire.display.formatting import get_short_name
@@ -290,7 +290,7 @@ class TakeoverPlanner:
         commands = []
         for cluster in self.access.run(list_clusters):
             config = self.access.run(partial(get_config, name=get_short_name(cluster.name)))
-            commands += list_repair_commands(cluster, config, nodes)
+            commands += [step.format() for step in list_repair_steps(cluster, config, nodes)]
         return commands
 
     def _list_unreachable(self) -> list[nodes_pb2.Node]:
