@@ -29,7 +29,7 @@ from fairlead_cli.lab.host import engine, machine
 from fairlead_cli.lab.images import cached_bundle
 from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.images.preparation import choose_quick_addons, prepare_images
-from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES
+from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, PodRuntime, SecurityProfile
 from fairlead_cli.lab.preflight.checks import HostCheck
@@ -243,14 +243,7 @@ def up(
         )
         if addons is None and settings.load_server_count(name) is None:  # an existing lab keeps its add-ons
             addons = _choose_default_addons(lab, image_source, bundle_source, quick)
-        if dual_stack:
-            settings.enable_dual_stack(lab)
-        if addons:
-            settings.save_addons(lab, addons)
-        if profile:
-            settings.save_profile(lab, profile)
-        settings.save_runtime(lab, runtime)
-        settings.save_settings(lab)
+        _save_lab(lab, dual_stack, addons, profile, runtime)
         skips_helm = quick and not bundle_source  # an offline lab could not build the image later
         selection, estimate = prepare_images(lab, image_source, skips_helm=skips_helm)
         print_lines(console, messages.format_host_warnings(lab))
@@ -264,6 +257,32 @@ def up(
             skipped_checks or (),
         )
         outcomes, seconds = run_with_progress(console, lab, steps)
+    _print_summary(console, lab, selection, outcomes, seconds, output)
+
+
+def _save_lab(
+    lab: Lab, dual_stack: bool, addons: AddonSet | None, profile: SecurityProfile | None, runtime: PodRuntime
+) -> None:
+    """Store a lab's settings. An omitted option keeps its stored value. The caller holds the lab's lock."""
+    if dual_stack:
+        settings.enable_dual_stack(lab)
+    if addons:
+        settings.save_addons(lab, addons)
+    if profile:
+        settings.save_profile(lab, profile)
+    settings.save_runtime(lab, runtime)
+    settings.save_settings(lab)
+
+
+def _print_summary(
+    console: EscapingConsole,
+    lab: Lab,
+    selection: ImageSelection,
+    outcomes: Sequence[StepOutcome],
+    seconds: float,
+    output: OutputFormat,
+) -> None:
+    """Print the completed steps of `lab up`, and the commands to try next."""
     console.print()
     console.print(build_summary_table(outcomes, seconds))
     print_lines(console, ["", *messages.format_notes(lab, selection), *messages.format_next_commands(lab)])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 
 from fairlead.api.v1 import rollbacks_pb2
@@ -35,15 +36,8 @@ def undo_rollout(run: OperationRun, request: rollbacks_pb2.UndoRolloutRequest, d
         run.print_result(f"{text}\n\nThis was a dry run. Nothing was changed.", preview=preview, operation=unfinished)
         return
     print_err(f"{text}\n")
-    # The controller refuses a blocked plan with the next step.
-    is_blocked = has_errors([finding for finding in preview.plan.findings if finding.check not in request.skip_checks])
-    is_running = unfinished is not None and get_rolling_state(unfinished) == "running"
-    needs_consent = preview.changes and not (yes or is_blocked or is_running)
-    if needs_consent:
-        if losses := list_data_losses(preview.plan):
-            heading = "This rollback can lose data or a protection:"
-            print_err("\n".join((heading, *(f"  - {loss}" for loss in losses), "")))
-        require_consent(question, f"--to {preview.target_revision} --yes" if preview.target_revision else "--yes")
+    if not yes and _needs_consent(preview, unfinished, request.skip_checks):
+        _confirm_undo(preview, question)
     request.validate_only = False
     request.revision = preview.target_revision
     request.pin = preview.plan.pin
@@ -53,6 +47,24 @@ def undo_rollout(run: OperationRun, request: rollbacks_pb2.UndoRolloutRequest, d
             print_err(note)
         operation = run.follow(response.operation)
     run.print_result(run.describe(operation, _format_outcome(preview, operation)), preview=preview, operation=operation)
+
+
+def _needs_consent(
+    preview: rollbacks_pb2.RollbackPreview, unfinished: Operation | None, skipped_checks: Sequence[str]
+) -> bool:
+    """Return whether the undo would start a change."""
+    # The controller refuses a blocked plan with the next step.
+    is_blocked = has_errors([finding for finding in preview.plan.findings if finding.check not in skipped_checks])
+    is_running = unfinished is not None and get_rolling_state(unfinished) == "running"
+    return bool(preview.changes) and not (is_blocked or is_running)
+
+
+def _confirm_undo(preview: rollbacks_pb2.RollbackPreview, question: str) -> None:
+    """List what the undo can lose, and require the user's consent."""
+    if losses := list_data_losses(preview.plan):
+        heading = "This rollback can lose data or a protection:"
+        print_err("\n".join((heading, *(f"  - {loss}" for loss in losses), "")))
+    require_consent(question, f"--to {preview.target_revision} --yes" if preview.target_revision else "--yes")
 
 
 def _format_outcome(preview: rollbacks_pb2.RollbackPreview, operation: Operation) -> str:

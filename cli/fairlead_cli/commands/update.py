@@ -115,12 +115,9 @@ def update(
             raise Invalid("--daily-check is a setting of the fleet, and starts no update.", "Use separate runs.")
         set_daily_check(context, daily_check)
         return
-    if (kubernetes and (only or rebuild)) or (bundle and rebuild):
-        raise Invalid("--kubernetes cannot be used with --only, and --rebuild with neither it nor --bundle.")
-    if not name and is_specified(context, "name"):  # probably an unset shell variable
-        raise Invalid("The cluster name is empty.", "Specify a name, or omit CLUSTER to update the only cluster.")
+    _validate_selection(kubernetes, only, rebuild, bundle)
+    cluster = _load_cluster(context, name)
     run = OperationRun(context, output=output)
-    cluster = run_with_client(context, partial(_find_cluster, name=name or find_only_cluster(context)))
     opened = open_bundle(bundle, "", source)
     origin = find_image_origin(context).override(build_image_origin(host, ssh_config, password_file, source, bundle))
     document = opened.opened.document if opened and opened.opened else None
@@ -136,6 +133,19 @@ def update(
     print_result(
         output, _to_document(survey, operation), lambda: _format_outcome(run, survey, operation) + format_advice(survey)
     )
+
+
+def _validate_selection(kubernetes: str, only: list[str] | None, rebuild: bool, bundle: str | None) -> None:
+    """Raise `Invalid` for options that select contradictory updates."""
+    if (kubernetes and (only or rebuild)) or (bundle and rebuild):
+        raise Invalid("--kubernetes cannot be used with --only, and --rebuild with neither it nor --bundle.")
+
+
+def _load_cluster(context: typer.Context, name: str) -> clusters_pb2.Cluster:
+    """Return the named cluster, or the only cluster if the argument is omitted."""
+    if not name and is_specified(context, "name"):  # probably an unset shell variable
+        raise Invalid("The cluster name is empty.", "Specify a name, or omit CLUSTER to update the only cluster.")
+    return run_with_client(context, partial(_find_cluster, name=name or find_only_cluster(context)))
 
 
 async def _find_cluster(client: Client, name: str) -> clusters_pb2.Cluster:

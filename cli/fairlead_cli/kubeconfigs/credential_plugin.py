@@ -7,6 +7,7 @@ import json
 import os
 import sys
 import time
+from dataclasses import dataclass
 from pathlib import Path
 
 from fairlead.api.v1 import kubeconfigs_pb2
@@ -105,33 +106,62 @@ def load_credential(context_name: str, access: AccessRequest) -> str:
     if stored and stored.output and now < stored.refresh_at:
         sys.stderr.write(stored.warning)
         return stored.output
-    # Only an entry with the emergency certificate has a warning.
-    cached = stored if stored and stored.output and not stored.warning else None
-    fallback = find_fallback(context, access, ca_path, now)
-    timeout = REFRESH_TIMEOUT_SECONDS if cached or fallback else CALL_SECONDS
+    local = _LocalCertificates(context, version, access.cluster, stored, find_fallback(context, access, ca_path, now))
+    timeout = REFRESH_TIMEOUT_SECONDS if local.has_certificate else CALL_SECONDS
     try:
         entry = run_with_client(
             contexts.get_reference(context), lambda client: _refresh_files(client, access, ca_path, timeout)
         )
     except FairleadError as error:
         now = time.time()
-        if fallback and is_outage(error):
-            outage_started_at = stored.created_at if stored and stored.warning else now
-            retry_at, expires_at = _schedule_fallback(context, fallback, outage_started_at, now)
-            output = _format_credential(fallback.certificate, fallback.key, expires_at)
-            warning = format_warning(error, access.cluster, fallback)
-            entry = CacheEntry(context.file, version, outage_started_at, retry_at, expires_at, output, warning=warning)
-        elif isinstance(error, Unreachable) and cached and now < cached.expires_at:
-            print_err(f"Warning: {error.message} Cluster access expires in {cached.expires_at - now:.0f} seconds.")
-            entry = cached._replace(refresh_at=now + RETRY_SECONDS)
-        else:
+        substitute = local.choose_entry(error, now)
+        if substitute is None:
             text = _explain_failure(error, context, access, now)
             until = now + ERROR_CACHE_SECONDS
             write_entry(path, CacheEntry(context.file, version, now, until, until, error=text))
             raise
+        entry = substitute
     write_entry(path, entry)
     sys.stderr.write(entry.warning)
     return entry.output
+
+
+@dataclass(frozen=True)
+class _LocalCertificates:
+    """The certificates on this machine that kubectl can use if the controller issues no new one."""
+
+    context: Context
+    context_version: str
+    cluster: str
+    stored: CacheEntry | None
+    fallback: emergency_kubeconfig.EmergencyKubeconfig | None
+
+    @property
+    def cached(self) -> CacheEntry | None:
+        """The stored entry, if it has a certificate from the controller."""
+        # Only an entry with the emergency certificate has a warning.
+        return self.stored if self.stored and self.stored.output and not self.stored.warning else None
+
+    @property
+    def has_certificate(self) -> bool:
+        """Whether there is a cached or an emergency certificate."""
+        return bool(self.cached or self.fallback)
+
+    def choose_entry(self, error: FairleadError, now: float) -> CacheEntry | None:
+        """Return the entry to use after a failed request, or None. Print a warning for a cached certificate."""
+        if self.fallback and is_outage(error):
+            started_at = self.stored.created_at if self.stored and self.stored.warning else now
+            retry_at, expires_at = _schedule_fallback(self.context, self.fallback, started_at, now)
+            output = _format_credential(self.fallback.certificate, self.fallback.key, expires_at)
+            warning = format_warning(error, self.cluster, self.fallback)
+            return CacheEntry(
+                self.context.file, self.context_version, started_at, retry_at, expires_at, output, warning=warning
+            )
+        cached = self.cached
+        if isinstance(error, Unreachable) and cached and now < cached.expires_at:
+            print_err(f"Warning: {error.message} Cluster access expires in {cached.expires_at - now:.0f} seconds.")
+            return cached._replace(refresh_at=now + RETRY_SECONDS)
+        return None
 
 
 def _schedule_fallback(

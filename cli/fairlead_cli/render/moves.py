@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
 from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.render.console import colorize
@@ -23,6 +24,22 @@ _MAX_NAMES = 3
 _COLLAPSIBLE_SIGNS = ("+", "~")
 
 
+@dataclass(frozen=True)
+class _MoveGroup:
+    """The moves that have the same action and component."""
+
+    action: clusters_pb2.MoveAction.ValueType
+    component: str
+    nodes: tuple[str, ...]
+    has_outage: bool
+    details: Sequence[str]
+
+    def can_share_line(self, other: _MoveGroup) -> bool:
+        """Return whether both groups add, or both remove, a component on the same nodes with the same outage."""
+        is_alike = (self.action, self.nodes, self.has_outage) == (other.action, other.nodes, other.has_outage)
+        return is_alike and self.action in (clusters_pb2.MOVE_ACTION_PLACE, clusters_pb2.MOVE_ACTION_REMOVE)
+
+
 def format_moves_by_node(moves: Iterable[clusters_pb2.Move]) -> Iterator[str]:
     """Yield each node with its moves, ordered by the node's first move."""
     by_node = defaultdict(list)
@@ -39,23 +56,13 @@ def summarize_moves(moves: Sequence[clusters_pb2.Move], has_phases: bool = False
 
     With `has_phases`, every move waits for its phase, which is no news.
     """
-    groups = defaultdict(list)
-    for move in moves:
-        groups[move.action, move.component].append(move)
-    components = defaultdict(list)
-    for (action, component), group in groups.items():
-        if action in (clusters_pb2.MOVE_ACTION_PLACE, clusters_pb2.MOVE_ACTION_REMOVE):
-            components[action, tuple(move.node for move in group), _has_outage(group)].append(component)
-    for (action, component), group in groups.items():
-        nodes = tuple(move.node for move in group)
-        names = components.get((action, nodes, _has_outage(group)), [component])
-        # The image of a new component is no news. The details of a removal name its data.
-        details = [line for move in group for line in move.details if action != clusters_pb2.MOVE_ACTION_PLACE]
-        if component == names[0] or details:
-            head = _format_head(action, ", ".join(names if component == names[0] else [component]))
-            where = ", ".join(nodes) if action == clusters_pb2.MOVE_ACTION_RELEASE else join_shortened(nodes)
-            yield f"    {head}: {where}{'  (outage)' if _has_outage(group) else ''}"
-            yield from _format_details(list(dict.fromkeys(details)))
+    groups = _group_moves(moves)
+    for group in groups:
+        components = [other.component for other in groups if other is group or group.can_share_line(other)]
+        if group.component == components[0]:
+            yield from _format_group(group, components)
+        elif group.details:  # An earlier line has named the component, but not its details.
+            yield from _format_group(group, [group.component])
     if moves and not has_phases and all(move.waits_for for move in moves):
         yield f"    {colorize(moves[0].waits_for, 'dim')}"
 
@@ -83,6 +90,28 @@ def join_shortened(names: Sequence[str]) -> str:
     """Join the first names, followed by the number of the others."""
     omitted = len(names) - _MAX_NAMES
     return ", ".join([*names[:_MAX_NAMES], f"{omitted} others"] if omitted > 1 else names)
+
+
+def _group_moves(moves: Iterable[clusters_pb2.Move]) -> list[_MoveGroup]:
+    """Group moves by action and component, ordered by each group's first move."""
+    by_kind = defaultdict(list)
+    for move in moves:
+        by_kind[move.action, move.component].append(move)
+    groups = []
+    for (action, component), members in by_kind.items():
+        nodes = tuple(move.node for move in members)
+        # The image of a new component is no news. The details of a removal name its data.
+        details = [line for move in members for line in move.details if action != clusters_pb2.MOVE_ACTION_PLACE]
+        groups.append(_MoveGroup(action, component, nodes, _has_outage(members), list(dict.fromkeys(details))))
+    return groups
+
+
+def _format_group(group: _MoveGroup, components: Sequence[str]) -> Iterator[str]:
+    """Yield a line with the components and the group's nodes, followed by the group's details."""
+    head = _format_head(group.action, ", ".join(components))
+    where = ", ".join(group.nodes) if group.action == clusters_pb2.MOVE_ACTION_RELEASE else join_shortened(group.nodes)
+    yield f"    {head}: {where}{'  (outage)' if group.has_outage else ''}"
+    yield from _format_details(group.details)
 
 
 def _format_head(action: clusters_pb2.MoveAction.ValueType, component: str) -> str:

@@ -156,29 +156,10 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
     for item in change.operations:
         if change.cancels:
             yield f"Cancel the {item.action} of volume {item.claim}. The volume keeps the contents that it had before."
-        elif item.phase == "discard" and item.action == "recovery":
-            yield f"Permanently delete a copy of volume {item.claim}, which may have data that no backup has:"
-            yield f"  {item.previous_path} on {item.previous_node}"
-        elif item.phase == "discard" and not item.previous_path:
-            yield f"Permanently delete the contents of volume {item.claim} from before the {item.action}."
         elif item.phase == "discard":
-            yield f"Permanently delete the contents of volume {item.claim} from before the {item.action}:"
-            yield f"  {item.previous_path} on {item.previous_node}"
-        elif item.action == "restore" and not item.backup.id:
-            yield f"Replace the lost volume {item.claim} with an empty volume{item.node and f' on {item.node}'}."
+            yield from _describe_discard(item)
         else:
-            yield _format_headline(item)
-            kept = f"kept on {item.previous_node}" if item.previous_node else "kept"
-            location = f"{kept} until `fairlead volume confirm` deletes them"
-            fields = (
-                ("  Backup", describe_backup(item, now)),
-                ("  Pods that restart", ", ".join(item.restarted_pods) or "none"),
-                ("  Replaced contents", location if item.previous_node or item.keeps_previous else "none"),
-            )
-            if item.action != "backup":
-                yield format_fields(fields)
-                if item.restarted_pods:
-                    yield "  Fairlead deletes these pods regardless of PodDisruptionBudgets."
+            yield from _describe_operation(item, now)
     for skipped in change.skipped:
         label = "Note: skipping the excluded" if skipped.excluded else "Warning: skipping"
         yield f"{label} volume {skipped.claim}. {skipped.message}"
@@ -186,6 +167,46 @@ def describe_change(change: VolumeChange, now: float) -> Iterator[str]:
         yield "No volume needs this operation."
     yield from (f"Warning: {warning}" for warning in change.warnings)
     yield from (f"Note: {note}" for note in change.notes)
+
+
+def _describe_discard(operation: VolumeOperation) -> Iterator[str]:
+    """Yield the preview of deleting the contents that an earlier operation kept."""
+    location = f"  {operation.previous_path} on {operation.previous_node}"
+    headline = f"Permanently delete the contents of volume {operation.claim} from before the {operation.action}"
+    if operation.action == "recovery":
+        yield f"Permanently delete a copy of volume {operation.claim}, which may have data that no backup has:"
+        yield location
+    elif operation.previous_path:
+        yield f"{headline}:"
+        yield location
+    else:
+        yield f"{headline}."
+
+
+def _describe_operation(operation: VolumeOperation, now: float) -> Iterator[str]:
+    """Yield the preview of a new operation. A backup or an empty replacement has only one line."""
+    if operation.action == "restore" and not operation.backup.id:
+        place = f" on {operation.node}" if operation.node else ""
+        yield f"Replace the lost volume {operation.claim} with an empty volume{place}."
+        return
+    yield _format_headline(operation)
+    if operation.action == "backup":
+        return
+    fields = (
+        ("  Backup", describe_backup(operation, now)),
+        ("  Pods that restart", ", ".join(operation.restarted_pods) or "none"),
+        ("  Replaced contents", _describe_replaced_contents(operation)),
+    )
+    yield format_fields(fields)
+    if operation.restarted_pods:
+        yield "  Fairlead deletes these pods regardless of PodDisruptionBudgets."
+
+
+def _describe_replaced_contents(operation: VolumeOperation) -> str:
+    if not (operation.previous_node or operation.keeps_previous):
+        return "none"
+    kept = f"kept on {operation.previous_node}" if operation.previous_node else "kept"
+    return f"{kept} until `fairlead volume confirm` deletes them"
 
 
 def _format_headline(operation: VolumeOperation) -> str:

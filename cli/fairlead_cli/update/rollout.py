@@ -47,14 +47,8 @@ class UpdateRollout:
         order = self._order_images(plan)
         if plan.unchanged and not order.references:
             return None
-        then = f"{self.run.program} update {self.survey.cluster} --bundle bundle.tar"
-        then += f" --kubernetes {plan.kubernetes_version}" if plan.HasField("upgrade") else ""
-        if order.is_rebuild and self.options.origin.bundle and not self.options.bundle:
-            raise Refused(
-                "The fleet's images come from a bundle, which cannot have later Debian packages. Nothing was changed.",
-                f"Run `{order.format_bundle_command()}`, then `{then}`. To build on the server, add `--from upstream`.",
-                reason=Reason.IMAGE_NOT_FOUND,
-            )
+        then = self._format_bundle_update(plan)
+        self._require_origin_for_rebuild(order, then)
         preview = format_plan_changes(plan) if plan.moves else []
         on_host = f"{self.access.retry_command} --host HOST"
         with plan_order(order, self.options.origin, self.access, then, on_host) as steps:
@@ -70,15 +64,34 @@ class UpdateRollout:
             return None
         if (changes := format_plan_changes(final)) != preview:
             print_err("\n".join(("Final plan:", *changes, "")))
-        has_new_risks = not _list_risks(final) <= _list_risks(plan)
-        if has_new_risks and not yes and not ask("The final plan has more outages or data losses. Continue?"):
+        if not yes:
+            self._confirm_new_risks(plan, final, order)
+        return self._apply(final, order)
+
+    def _format_bundle_update(self, plan: ClusterPlan) -> str:
+        """Return the command that performs the same update from a bundle."""
+        command = f"{self.run.program} update {self.survey.cluster} --bundle bundle.tar"
+        return f"{command} --kubernetes {plan.kubernetes_version}" if plan.HasField("upgrade") else command
+
+    def _require_origin_for_rebuild(self, order: ImageOrder, then: str) -> None:
+        """Refuse a rebuild from the bundle of the installation. `then` is the command that uses a new bundle."""
+        if order.is_rebuild and self.options.origin.bundle and not self.options.bundle:
+            raise Refused(
+                "The fleet's images come from a bundle, which cannot have later Debian packages. Nothing was changed.",
+                f"Run `{order.format_bundle_command()}`, then `{then}`. To build on the server, add `--from upstream`.",
+                reason=Reason.IMAGE_NOT_FOUND,
+            )
+
+    def _confirm_new_risks(self, confirmed: ClusterPlan, final: ClusterPlan, order: ImageOrder) -> None:
+        """Prompt again if the imported images add an outage or a data loss. Raises `Invalid` if the user declines."""
+        has_new_risks = not _list_risks(final) <= _list_risks(confirmed)
+        if has_new_risks and not ask("The final plan has more outages or data losses. Continue?"):
             raise Invalid(
                 f"The change was not confirmed. Cluster {self.survey.cluster} was not changed, but the fleet's "
                 f"registry keeps the new builds of {order.describe()}.",
                 "New clusters use these builds, and the next `apply` of a cluster rolls out those that have the tag of "
                 f"a running image. To roll them out now, run `{self.access.retry_command}`.",
             )
-        return self._apply(final, order)
 
     def _announce_rebuilds(self, order: ImageOrder) -> list[str]:
         """Return lines about the builds under an unchanged tag, which the controller can plan only once it has them."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.metadata import version
 
 from fairlead.api.v1 import clusters_pb2, fleet_pb2
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
 from fairlead_cli.bundle.build_comparison import find_rebuilds
 from fairlead_cli.bundle.document import BundleDocument
 from fairlead_cli.bundle.kubernetes_release import FAIRLEAD_IMAGES
@@ -79,14 +79,53 @@ class Survey:
         return bool(self.changes or self.rebuilds)
 
 
+@dataclass(frozen=True)
+class _Selection:
+    """The programs that the options select, before any search for patches.
+
+    - `minimum`: the versions after an update that finds no patch, with that of Kubernetes.
+    - `only`: the selected programs, and possibly Debian. An empty selection includes all.
+    - `unpatchable`: the programs whose patches this release cannot build.
+    - `searched`: the part of `minimum` whose newer patches are looked up.
+    """
+
+    minimum: Versions
+    only: Sequence[str]
+    unpatchable: set[str]
+    searched: Versions
+
+
 async def survey_cluster(cluster: clusters_pb2.Cluster, options: UpdateOptions, client: Client) -> Survey:
     """Ask upstream and the controller in parallel. Raises `Invalid` for an option that does not suit the cluster."""
     name = get_short_name(cluster.name)
     recipes = load_recipes(shipped_files.ROOT)
     tested = [release.removeprefix("v") for release in recipes.releases]
     current = {**cluster.versions, KUBERNETES: cluster.kubernetes_version.removeprefix("v")}
+    selection = _select_programs(current, tested, options)
+    kubernetes = selection.minimum[KUBERNETES]
+    listing, debian, advice = await asyncio.gather(
+        asyncio.to_thread(_list_offered, selection.searched, kubernetes, options),
+        _find_new_builds(client, cluster, options.bundle, selection.only),
+        _list_advice(client, name, options),
+    )
+    versions = choices.choose_versions(selection.minimum, listing.newer, selection.only)
+    rebuilds = _choose_rebuilds(cluster, debian, recipes, selection.unpatchable, options)
+    advice += _advise_apply(selection.unpatchable, options)
+    if not any(item.code == "fairlead" for item in advice):
+        advice += _advise_fairlead_rebuild(debian, options)
+    advice += _advise_minor_upgrade(name, kubernetes, tested, options)
+    failures = dict(listing.failures)
+    if debian.failure:
+        failures[choices.DEBIAN] = debian.failure
+    changes = choices.list_changes(current, versions, tested)
+    return Survey(name, versions, changes, rebuilds, failures, advice, options.bundle is not None)
+
+
+def _select_programs(current: Versions, tested: Sequence[str], options: UpdateOptions) -> _Selection:
+    """Resolve --only and --kubernetes. `tested` are this release's Kubernetes versions. Raises `Invalid`."""
     choices.validate_selection(options.only, current)
-    kubernetes, is_exact = current[KUBERNETES], False
+    kubernetes = current[KUBERNETES]
+    is_exact = False
     if options.kubernetes:
         releases = _prefer_bundled_release(tested, options.bundle)
         kubernetes, is_exact = choices.parse_kubernetes_option(options.kubernetes, kubernetes, releases)
@@ -98,35 +137,46 @@ async def survey_cluster(cluster: clusters_pb2.Cluster, options: UpdateOptions, 
         only = [*minimum] if options.bundle and is_minor_upgrade else [KUBERNETES]
     unpatchable = choices.list_unpatchable(minimum)
     fixed = {*unpatchable, KUBERNETES} if is_exact else unpatchable
-    wanted = {key: value for key, value in minimum.items() if (key in only or not only) and key not in fixed}
-    listing, debian, advice = await asyncio.gather(
-        asyncio.to_thread(_list_offered, wanted, kubernetes, options),
-        _find_new_builds(client, cluster, options.bundle, only),
-        _list_advice(client, name, options),
-    )
-    versions = choices.choose_versions(minimum, listing.newer, only)
+    searched = {key: value for key, value in minimum.items() if (key in only or not only) and key not in fixed}
+    return _Selection(minimum, only, unpatchable, searched)
+
+
+def _choose_rebuilds(
+    cluster: clusters_pb2.Cluster,
+    debian: DebianUpdates,
+    recipes: RecipeCatalog,
+    unpatchable: set[str],
+    options: UpdateOptions,
+) -> dict[str, Sequence[str]]:
+    """Return the cluster's images to build again, each with its outdated Debian packages."""
     rebuilds = {image: packages for image, packages in debian.packages.items() if image in cluster.images}
     if options.rebuild:
         built = (image for image in cluster.images if recipes.recipes[image].kind == "dockerfile")
         is_source = options.origin.source == "source"
         rebuilds = {image: () for image in built if is_source or not recipes.recipes[image].upstream} | rebuilds
+    return {image: item for image, item in rebuilds.items() if unpatchable.isdisjoint(list_image_programs(image))}
+
+
+def _advise_apply(unpatchable: set[str], options: UpdateOptions) -> Iterator[Advice]:
     if unpatchable:
-        rebuilds = {
-            image: item for image, item in rebuilds.items() if unpatchable.isdisjoint(list_image_programs(image))
-        }
         programs = ", ".join(sorted(unpatchable))
         reason = f"Patches of {programs} require the minor versions of this Fairlead release, which an apply installs."
-        advice.append(Advice("apply", reason, f"{options.program} apply -f FILE"))
-    if not debian.packages.keys().isdisjoint(FAIRLEAD_IMAGES) and not any(item.code == "fairlead" for item in advice):
+        yield Advice("apply", reason, f"{options.program} apply -f FILE")
+
+
+def _advise_fairlead_rebuild(debian: DebianUpdates, options: UpdateOptions) -> Iterator[Advice]:
+    if not debian.packages.keys().isdisjoint(FAIRLEAD_IMAGES):
         reason = "Debian has security updates for Fairlead's controller and agent images."
-        advice.append(Advice("fairlead", reason, _format_upgrade_command(options.origin, "upstream")))
+        yield Advice("fairlead", reason, _format_upgrade_command(options.origin, "upstream"))
+
+
+def _advise_minor_upgrade(
+    cluster: str, kubernetes: str, tested: Sequence[str], options: UpdateOptions
+) -> Iterator[Advice]:
     if newer := [item for item in tested if parse_version(get_series(item)) > parse_version(get_series(kubernetes))]:
         minor = get_series(newer[0])
-        command = f"{options.program} update {name} --kubernetes {minor}"
-        advice.append(Advice("kubernetes", f"Kubernetes {minor} is available.", command))
-    failures = {**listing.failures, **({choices.DEBIAN: debian.failure} if debian.failure else {})}
-    changes = choices.list_changes(current, versions, tested)
-    return Survey(name, versions, changes, rebuilds, failures, advice, options.bundle is not None)
+        command = f"{options.program} update {cluster} --kubernetes {minor}"
+        yield Advice("kubernetes", f"Kubernetes {minor} is available.", command)
 
 
 def _prefer_bundled_release(tested: Sequence[str], bundle: BundleDocument | None) -> Sequence[str]:

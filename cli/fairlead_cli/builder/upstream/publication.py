@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from urllib.error import HTTPError
@@ -38,6 +39,15 @@ ADVICE = (
 )
 
 
+@dataclass(frozen=True)
+class _Lookup:
+    """A request for one file or one repository's tags. `find_missing` returns the program's unpublished patches."""
+
+    key: str
+    program: str
+    find_missing: Callable[[], set[str]]
+
+
 def select_published_patches(listing: PatchListing, versions: Versions, seconds: float) -> PatchListing:
     """Return the listing without the patches that miss an upstream image or file. `versions` are the current ones.
 
@@ -46,21 +56,11 @@ def select_published_patches(listing: PatchListing, versions: Versions, seconds:
     if not listing.newer:
         return listing
     deadline = time.monotonic() + seconds
-    locations = read_locations(os.environ)
-    recipes = load_recipes(shipped_files.ROOT)
-    downloads = UpstreamPins.model_validate(parse_upstream_pins()).downloads  # their URLs still have placeholders
-    lookups: dict[str, Callable[[], set[str]]] = {}  # each returns the patches that it finds missing
+    lookups: dict[str, Callable[[], set[str]]] = {}
     programs: dict[str, str] = {}  # by lookup
-    for program, patches in listing.newer.items():
-        by_repository: dict[str, dict[str, str]] = {}
-        for patch in patches:
-            for reference in _list_pulled_images(recipes, program, {**versions, program: patch}):
-                by_repository.setdefault(get_repository(reference), {})[reference] = patch
-            for download in (item for item in downloads if item.module == program):
-                lookups[f"{download.url} {patch}"] = partial(_find_missing_file, download, patch, locations)
-        for repository, references in by_repository.items():
-            lookups[repository] = partial(_find_missing_images, references, locations, deadline)
-        programs |= dict.fromkeys(lookups.keys() - programs.keys(), program)
+    for lookup in _list_lookups(listing.newer, versions, deadline):
+        lookups[lookup.key] = lookup.find_missing
+        programs.setdefault(lookup.key, lookup.program)
     results, errors = run_lookups(lookups, deadline - time.monotonic(), TIMEOUT_ERROR)
     missing = {(programs[key], patch) for key, result in results.items() for patch in result}
     failures = {programs[key]: str(error) for key, error in sorted(errors.items())}
@@ -70,6 +70,23 @@ def select_published_patches(listing: PatchListing, versions: Versions, seconds:
         if published and program not in failures:
             newer[program] = published
     return PatchListing(newer, {**listing.failures, **failures})
+
+
+def _list_lookups(newer: Mapping[str, Sequence[str]], versions: Versions, deadline: float) -> Iterator[_Lookup]:
+    """Yield a lookup for each released file of the `newer` patches, and for each repository of their images."""
+    locations = read_locations(os.environ)
+    recipes = load_recipes(shipped_files.ROOT)
+    downloads = UpstreamPins.model_validate(parse_upstream_pins()).downloads  # their URLs still have placeholders
+    for program, patches in newer.items():
+        by_repository: dict[str, dict[str, str]] = {}
+        for patch in patches:
+            for reference in _list_pulled_images(recipes, program, {**versions, program: patch}):
+                by_repository.setdefault(get_repository(reference), {})[reference] = patch
+            for download in (item for item in downloads if item.module == program):
+                find_file = partial(_find_missing_file, download, patch, locations)
+                yield _Lookup(f"{download.url} {patch}", program, find_file)
+        for repository, references in by_repository.items():
+            yield _Lookup(repository, program, partial(_find_missing_images, references, locations, deadline))
 
 
 def _find_missing_file(download: Download, patch: str, locations: UpstreamLocations) -> set[str]:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
+from dataclasses import dataclass, replace
+from enum import Enum, auto
 from pathlib import Path
 from typing import Annotated
 
@@ -52,6 +54,51 @@ READ_ONLY_NOTE = "Note: Read-only access includes pod logs, ConfigMaps and the e
 _LIST_VERBS = ("ls", "list")
 
 app = create_command_app()
+
+
+class _Kind(Enum):
+    """How a kubeconfig authenticates."""
+
+    EXEC = auto()
+    STATIC = auto()
+    EXEC_IF_SUPPORTED = auto()
+    """Static if the controller is too old for the exec plugin."""
+
+
+@dataclass(frozen=True)
+class _Request:
+    """The command's options. `use_plugin` is None without --exec and --static, and `out` is "-" for stdout."""
+
+    access: AccessRequest
+    out: str
+    merge: bool
+    use_plugin: bool | None
+    ttl: str
+
+    def validate(self) -> None:
+        """Raise `Invalid` for options that contradict each other."""
+        if self.merge and self.out != "-":
+            raise Invalid(
+                "Cannot use --out and --merge together.",
+                "Use --out to write a separate file, or --merge to update your existing kubeconfig.",
+            )
+        if self.use_plugin and self.ttl:
+            raise Invalid(
+                "Cannot use --exec and --ttl together, because the exec plugin renews its certificates automatically.",
+                "Remove --ttl, or use --static.",
+            )
+
+    def add_member_defaults(self, own_tenant: str) -> _Request:
+        """Return the request of a tenant's member, who gets an exec kubeconfig for that tenant by default."""
+        access = replace(self.access, tenant=self.access.tenant or own_tenant)
+        use_plugin = not self.ttl if self.use_plugin is None else self.use_plugin
+        return replace(self, access=access, use_plugin=use_plugin)
+
+    def choose_kind(self) -> _Kind:
+        """Return the kind that the user selected, or else the default for the other options."""
+        if self.use_plugin is not None:
+            return _Kind.EXEC if self.use_plugin else _Kind.STATIC
+        return _Kind.EXEC_IF_SUPPORTED if self.merge and not self.ttl else _Kind.STATIC
 
 
 @app.command(
@@ -114,64 +161,35 @@ def kubeconfig(
     cluster spec. Otherwise, the kubeconfig points to one healthy control plane node and has an extra context for each
     of the others. If a node's own address does not respond, the kubeconfig gets a public address that does.
     """
-    if merge and out != "-":
-        raise Invalid(
-            "Cannot use --out and --merge together.",
-            "Use --out to write a separate file, or --merge to update your existing kubeconfig.",
-        )
-    if use_plugin and ttl:
-        raise Invalid(
-            "Cannot use --exec and --ttl together, because the exec plugin renews its certificates automatically.",
-            "Remove --ttl, or use --static.",
-        )
-    has_chosen = merge or use_plugin is not None or ttl or is_specified(context, "out")
-    is_for_others = user or group or tenant
-    prints_to_user = output is OutputFormat.TABLE and is_interactive() and sys.stdout.isatty()
-    if prints_to_user and not (has_chosen or is_for_others) and name not in _LIST_VERBS:
+    request = _Request(AccessRequest(name, read_only, tuple(group or ()), tenant, user), out, merge, use_plugin, ttl)
+    request.validate()
+    if _can_offer_merge(context, request, output):
         _offer_merge(context, name)
-        merge = True
-        use_plugin = True  # never fall back to a static kubeconfig
+        request = replace(request, merge=True, use_plugin=True)  # never fall back to a static kubeconfig
     if own := find_own_tenant(contexts.find(get_global_options(context).context)):
-        tenant = tenant or own.name
-        use_plugin = not ttl if use_plugin is None else use_plugin
-    access = AccessRequest(name, read_only, tuple(group or ()), tenant, user)
+        request = request.add_member_defaults(own.name)
     seconds = parse_duration(ttl) if ttl else 0
 
-    async def create_kubeconfig(client: Client) -> tuple[Kubeconfig, str]:
-        if use_plugin or (use_plugin is None and merge and not ttl):
-            try:
-                return await create_exec_kubeconfig(client, access), "exec plugin, short-lived certificates"
-            except FairleadError as error:
-                if use_plugin or error.code != UNKNOWN_THERE:
-                    raise
-                print_err("The controller is too old for the exec plugin. Requesting a static kubeconfig instead.")
-        return await _create_static_kubeconfig(client, access, seconds)
-
     async def create_with_routes(client: Client) -> tuple[Kubeconfig, str]:
-        config, description = await create_kubeconfig(client)
+        config, description = await _create_kubeconfig(client, request.access, request.choose_kind(), seconds)
         await _choose_routes(client, name, config)
         return config, description
 
     config, description = run_with_client(context, create_with_routes)
-    if merge:
-        path = get_default_path()
-        write_kubeconfig(path, merge_kubeconfigs(read_kubeconfig(path), config))
-        print_err(f"Merged context {config['current-context']} ({description}) into {path} and switched to it.")
-    elif out == "-":
-        print_result(output, config, lambda: dump_kubeconfig(config).rstrip())
-    else:
-        write_kubeconfig(Path(out), config)
-        resource = "pods" if tenant else "nodes"
-        check = "auth can-i --list" if group else f"get {resource}"
-        print_err(f"Wrote {out} ({description}). Try: KUBECONFIG={out} kubectl {check}")
-    if merge or out != "-":
-        print_document(
-            output, {"file": str(get_default_path()) if merge else out, "context": config["current-context"]}
-        )
+    _deliver_kubeconfig(request, config, description, output)
     if read_only:
         print_err(READ_ONLY_NOTE)
     if len(config["contexts"]) > 1:
         print_err(describe_failover(name, config))
+
+
+def _can_offer_merge(context: typer.Context, request: _Request, output: OutputFormat) -> bool:
+    """Return whether a user at a terminal requests their own kubeconfig, without choosing its kind or destination."""
+    access = request.access
+    has_chosen = request.merge or request.use_plugin is not None or request.ttl or is_specified(context, "out")
+    is_for_others = access.user or access.groups or access.tenant
+    prints_to_user = output is OutputFormat.TABLE and is_interactive() and sys.stdout.isatty()
+    return prints_to_user and not (has_chosen or is_for_others) and access.cluster not in _LIST_VERBS
 
 
 def _offer_merge(context: typer.Context, cluster: str) -> None:
@@ -207,6 +225,20 @@ async def _choose_routes(client: Client, cluster: str, config: Kubeconfig) -> No
         print_err(describe_detour(own, default["server"]))
 
 
+async def _create_kubeconfig(
+    client: Client, access: AccessRequest, kind: _Kind, seconds: int
+) -> tuple[Kubeconfig, str]:
+    """Return a kubeconfig and its description. `seconds` is the lifetime of a static one, or 0 for the default."""
+    if kind is not _Kind.STATIC:
+        try:
+            return await create_exec_kubeconfig(client, access), "exec plugin, short-lived certificates"
+        except FairleadError as error:
+            if kind is _Kind.EXEC or error.code != UNKNOWN_THERE:
+                raise
+            print_err("The controller is too old for the exec plugin. Requesting a static kubeconfig instead.")
+    return await _create_static_kubeconfig(client, access, seconds)
+
+
 async def _create_static_kubeconfig(client: Client, access: AccessRequest, seconds: int) -> tuple[Kubeconfig, str]:
     """Return a static kubeconfig and its description. A user who is not an admin is pointed to the exec plugin."""
     try:
@@ -225,6 +257,25 @@ async def _create_static_kubeconfig(client: Client, access: AccessRequest, secon
         f"expires, you must rotate the CA with `fairlead certs rotate {access.cluster} --ca cluster`."
     )
     return config, f"static, expires at {format_local_time(expiry)}"
+
+
+def _deliver_kubeconfig(request: _Request, config: Kubeconfig, description: str, output: OutputFormat) -> None:
+    """Merge, print or write a kubeconfig, and report where it is."""
+    current = config["current-context"]
+    out = request.out
+    if request.merge:
+        path = get_default_path()
+        write_kubeconfig(path, merge_kubeconfigs(read_kubeconfig(path), config))
+        print_err(f"Merged context {current} ({description}) into {path} and switched to it.")
+        print_document(output, {"file": str(path), "context": current})
+    elif out == "-":
+        print_result(output, config, lambda: dump_kubeconfig(config).rstrip())
+    else:
+        write_kubeconfig(Path(out), config)
+        resource = "pods" if request.access.tenant else "nodes"
+        check = "auth can-i --list" if request.access.groups else f"get {resource}"
+        print_err(f"Wrote {out} ({description}). Try: KUBECONFIG={out} kubectl {check}")
+        print_document(output, {"file": out, "context": current})
 
 
 def describe_failover(cluster: str, config: Kubeconfig) -> str:

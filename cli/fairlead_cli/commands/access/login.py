@@ -105,24 +105,42 @@ def login(
     if invitation and has_sso_options:
         raise Invalid("--invitation cannot be combined with single sign-on options.", "Remove either of them.")
     previous = None if invitation else _find_sso_context(name or get_global_options(context).context)
-    # A piped invitation is used in any context. At a terminal, an SSO context needs no input.
-    needs_no_input = has_sso_options or (previous is not None and sys.stdin.isatty())
-    text = address if needs_no_input else _read_input()
-    login_address = None if invitation else find_login_address(normalize_invisible(text))
     if device is None:
         device = not has_display()
     options = LoginOptions(device, port, role or "", tenant)
-    if login_address:
-        new_context = _log_in_at_address(login_address, name, force, options)
-    elif previous and not text.strip():
-        new_context = asyncio.run(log_in_again(previous, options))
+    if invitation:
+        new_context = _log_in_with_invitation(_read_input(), name, force)
     elif has_sso_options:
-        raise _build_address_error(address)
+        new_context = _log_in_with_sso(address, previous, name, force, options)
     else:
-        new_context = _log_in_with_invitation(text, name, force)
+        new_context = _log_in_with_input(previous, name, force, options)
     contexts.save(new_context)
     contexts.use(new_context.name)
     _print_login(new_context, output)
+
+
+def _log_in_with_sso(
+    argument: str, previous: contexts.Context | None, name: str, force: bool, options: LoginOptions
+) -> contexts.Context:
+    """Log in at the address in `argument`. Without an argument, log in to the `previous` SSO context again."""
+    if previous and not argument.strip():
+        return asyncio.run(log_in_again(previous, options))
+    if address := find_login_address(normalize_invisible(argument)):
+        return _log_in_at_address(address, name, force, options)
+    raise _build_address_error(argument)
+
+
+def _log_in_with_input(
+    previous: contexts.Context | None, name: str, force: bool, options: LoginOptions
+) -> contexts.Context:
+    """Log in with a pasted invitation or login address. Without input, log in to the `previous` SSO context again."""
+    # A piped invitation is used in any context. At a terminal, an SSO context needs no input.
+    text = "" if previous and sys.stdin.isatty() else _read_input()
+    if previous and not text.strip():
+        return asyncio.run(log_in_again(previous, options))
+    if address := find_login_address(normalize_invisible(text)):
+        return _log_in_at_address(address, name, force, options)
+    return _log_in_with_invitation(text, name, force)
 
 
 def _print_login(new_context: contexts.Context, output: OutputFormat) -> None:

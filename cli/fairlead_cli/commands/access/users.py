@@ -298,10 +298,20 @@ def _report_dependents(context: typer.Context, name: str, keep_credentials: bool
         if not keep_credentials:
             print_err(f"Any credentials that {name} created will be revoked too.")
         return []
+    _report_invitees(users, name)
+    return _report_credentials(users, name, keep_credentials)
+
+
+def _report_invitees(users: list[pb.Person], name: str) -> None:
+    """Warn about the active users whom a user invited."""
     invited = (user for user in users if user.inviter == name and not user.is_credential)
     invitees = [get_short_name(user.name) for user in invited if user.state == "active"]
     if others := [invitee for invitee in invitees if invitee != name]:
         print_err(f"Warning: These users, whom {name} invited, keep their access: {', '.join(others)}.")
+
+
+def _report_credentials(users: list[pb.Person], name: str, keep_credentials: bool) -> list[str]:
+    """Name the credentials that a user created, and return the resource names of those to revoke."""
     credentials = [user.name for user in users if name in user.creators]
     listed = ", ".join(map(get_short_name, credentials))
     if credentials and keep_credentials:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -48,12 +49,16 @@ def manage_cache(
             for part in deleted:
                 caches.delete_entries(cache, caches.list_entries(cache, part))
             images = caches.remove_docker_images() if clear else []
-
-    def format_report() -> str:
-        rows = [(part.name, "" if part in deleted else format_size(size), part.content) for part, size in sizes.items()]
-        result = f"Deleted {format_size(sum(sizes[part] for part in deleted)) or 'no files'}." if deleted else HINT
-        lines = [f"Cache directory: {cache.root}", format_table(("CACHE", "SIZE", "CONTENT"), rows), result]
-        return "\n".join([*lines, *(f"Removed {name} from Docker." for name in images)])
-
     parts = [{"name": part.name, "bytes": size, "deleted": part in deleted} for part, size in sizes.items()]
-    print_result(output, {"directory": str(cache.root), "caches": parts, "removed_images": images}, format_report)
+    document = {"directory": str(cache.root), "caches": parts, "removed_images": images}
+    print_result(output, document, lambda: _format_report(cache, sizes, deleted, images))
+
+
+def _format_report(
+    cache: BuildCache, sizes: Mapping[caches.CachePart, int], deleted: Sequence[caches.CachePart], images: Sequence[str]
+) -> str:
+    """Format the table of caches, and what was deleted. `sizes` are from before the deletion."""
+    rows = [(part.name, "" if part in deleted else format_size(size), part.content) for part, size in sizes.items()]
+    result = f"Deleted {format_size(sum(sizes[part] for part in deleted)) or 'no files'}." if deleted else HINT
+    lines = [f"Cache directory: {cache.root}", format_table(("CACHE", "SIZE", "CONTENT"), rows), result]
+    return "\n".join([*lines, *(f"Removed {name} from Docker." for name in images)])

@@ -125,13 +125,7 @@ def push(
             "Build or pull the image first. Run `docker image ls` to list local images.",
         )
     listing = run_with_client(context, list_fleet_images)
-    existing = [
-        image for image in listing.images if image.reference == reference and image_id in (image.image_id, image.digest)
-    ]
-    if existing:
-        result = UploadResult((existing[0],), frozenset(), 0, 0, listing.registry)
-    else:
-        result = _push_image(context, docker, name, reference)
+    result = _find_earlier_push(listing, reference, image_id) or _push_image(context, docker, name, reference)
     [image] = result.images
     for deleted in result.deleted:
         print_err(f"Deleted {deleted} to stay within the tenant's image quota. No workload used it.")
@@ -295,6 +289,16 @@ def _find_tenant(context: typer.Context) -> TenantScope | None:
 def _qualify_name(name: str, tenant: TenantScope | None) -> str:
     """Return the full reference of an image in the fleet's registry. Raises `Invalid`."""
     return qualify_tenant_image(name, tenant.cluster, tenant.name) if tenant else str(parse_image_name(name))
+
+
+def _find_earlier_push(
+    listing: images_pb2.ListFleetImagesResponse, reference: str, image_id: str
+) -> UploadResult | None:
+    """Return a result without an upload if the registry already has this image under this name."""
+    for image in listing.images:
+        if image.reference == reference and image_id in (image.image_id, image.digest):
+            return UploadResult((image,), frozenset(), 0, 0, listing.registry)
+    return None
 
 
 def _push_image(context: typer.Context, docker: EngineImages, name: str, reference: str) -> UploadResult:
