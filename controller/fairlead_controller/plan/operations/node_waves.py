@@ -6,12 +6,15 @@ plane node has completed that removal. A sliding window would be faster, but `pl
 
 Two stages belong to the whole wave. Before the first drain, it records which workloads are ready. After the last
 uncordon, it waits until they are as ready again. It cannot wait earlier, because a pod may need its cordoned node.
+
+Each stage has one function, such as `_check_drain_stage`. It returns what the node waits for and which stage follows.
+`_advance_node` has the exceptions to that sequence.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from math import inf
 
 from fairlead_controller.model.cluster_state import ClusterState
@@ -46,10 +49,21 @@ UNDRAINED_RECORD_SECONDS = 30
 _PREPARATIONS = (WaveStage.RECORD, WaveStage.DRAIN)
 
 
+@dataclass(frozen=True)
+class _StageStatus:
+    """What a node waits for in its stage, and the stage that follows.
+
+    `wait` is empty if the stage is complete. `next_stage` is None if the node then leaves the wave.
+    """
+
+    wait: str
+    next_stage: WaveStage | None
+
+
 def list_wave_waits(state: ClusterState, rolling: RollingOperation) -> Iterator[str]:
     """Yield what the current wave or the start of the next one waits for, or nothing after the last wave."""
     for entry, node in _list_wave_nodes(state, rolling):
-        yield _describe_stage_wait(state, rolling, entry, node) or f"waiting for {node.node.name}"
+        yield _check_stage(state, rolling, entry, node).wait or f"waiting for {node.node.name}"
     if not rolling.wave and (waves := list_remaining_waves(state)):
         first = waves[0].nodes[0]
         yield _find_start_blocker(state, rolling, first) or f"waiting for the wave with {first.node.name} to start"
@@ -60,40 +74,62 @@ def advance_wave(state: ClusterState, rolling: RollingOperation, now: float) -> 
 
     While the operation is paused or stopped, nodes return to service, but no node is taken out of service.
     """
-    may_start = not state.cluster.paused and not rolling.error
+    may_start = _can_start_work(state, rolling)
     if not rolling.wave:
         return _start_wave(state, rolling, now) if may_start else rolling
     if may_start and (baseline := _find_new_baseline(state, rolling, now)):
         return replace(rolling, baseline=baseline)
     if may_start and _is_count_overdue(rolling, now):
         # A node is unreachable, as after a restart of the controller. Its agent needs time to report after it connects.
-        return replace(rolling, wave=tuple(replace(entry, since=now) for entry in rolling.wave))
-    has_baseline = rolling.baseline is not None and not rolling.baseline.is_empty
-    wave, finished = [], []
+        return replace(rolling, wave=_restart_time_limits(rolling.wave, now))
+    return _advance_nodes(state, rolling, now)
+
+
+def _can_start_work(state: ClusterState, rolling: RollingOperation) -> bool:
+    """Return whether a node may be taken out of service, because the operation is neither paused nor stopped."""
+    return not state.cluster.paused and not rolling.error
+
+
+def _advance_nodes(state: ClusterState, rolling: RollingOperation, now: float) -> RollingOperation:
+    """Return the operation with each node advanced, and without the nodes that have completed their last stage."""
+    wave = []
+    rebooted_ids = []
     for entry, node in _list_wave_nodes(state, rolling):
-        if rolling.error and (status := _get_reboot_status(state, node)) and status.failed:
-            # Withdraw the action, so that the agent does not retry until a resume has checked quorum again.
-            wave.append(replace(entry, stage=WaveStage.DRAIN))
-        elif may_start and _needs_correction(state, rolling, entry, node):
-            drains = needs_drain(state, rolling, node)
-            wave.append(WaveNode(entry.node_id, WaveStage.RECORD, drains, now, now, is_correction=True))
-        elif _describe_stage_wait(state, rolling, entry, node) or (entry.stage in _PREPARATIONS and not may_start):
-            wave.append(entry)
-        elif entry.stage is WaveStage.RECORD and entry.drains:
-            wave.append(replace(entry, stage=WaveStage.DRAIN, since=now))
-        elif entry.stage in _PREPARATIONS:
-            is_skipped = state.cluster.conversion is not None and not node.has_old_runtime
-            wave.append(replace(entry, stage=WaveStage.UNCORDON if is_skipped else WaveStage.WORK, since=now))
-        elif entry.stage is WaveStage.WORK and entry.drains:
-            wave.append(replace(entry, stage=WaveStage.UNCORDON, since=now))
-        elif entry.stage is not WaveStage.RECOVER and has_baseline:
-            wave.append(replace(entry, stage=WaveStage.RECOVER, since=now))
+        if advanced := _advance_node(state, rolling, entry, node, now):
+            wave.append(advanced)
         elif rolling.kind is RollingKind.REBOOT:
-            finished.append(entry.node_id)
-    reboot = replace(rolling.reboot, done_ids=(*rolling.reboot.done_ids, *finished))
+            rebooted_ids.append(entry.node_id)
+    reboot = replace(rolling.reboot, done_ids=(*rolling.reboot.done_ids, *rebooted_ids))
     if _is_last_node_back(rolling, wave):
-        wave = [replace(entry, since=now) for entry in wave]
+        return replace(rolling, wave=_restart_time_limits(wave, now), reboot=reboot)
     return replace(rolling, wave=tuple(wave), reboot=reboot)
+
+
+def _advance_node(
+    state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff, now: float
+) -> WaveNode | None:
+    """Return a node's entry after at most one change of its stage, or None if the node leaves the wave.
+
+    A failed reboot and a corrected spec come first, because they interrupt a stage that may never complete.
+    """
+    may_start = _can_start_work(state, rolling)
+    if rolling.error and (reboot := _get_reboot_status(state, node)) and reboot.failed:
+        # Withdraw the action, so that the agent does not retry until a resume has checked quorum again.
+        return replace(entry, stage=WaveStage.DRAIN)
+    if may_start and _needs_correction(state, rolling, entry, node):
+        drains = needs_drain(state, rolling, node)
+        return WaveNode(entry.node_id, WaveStage.RECORD, drains, now, now, is_correction=True)
+    status = _check_stage(state, rolling, entry, node)
+    is_held_back = entry.stage in _PREPARATIONS and not may_start
+    if status.wait or is_held_back:
+        return entry
+    if status.next_stage is None:
+        return None
+    return replace(entry, stage=status.next_stage, since=now)
+
+
+def _restart_time_limits(wave: Collection[WaveNode], now: float) -> tuple[WaveNode, ...]:
+    return tuple(replace(entry, since=now) for entry in wave)
 
 
 def _find_new_baseline(state: ClusterState, rolling: RollingOperation, now: float) -> WaveBaseline | None:
@@ -138,7 +174,7 @@ def find_wave_failure(state: ClusterState, rolling: RollingOperation, now: float
             seconds = RETURN_TIMEOUT_SECONDS
         elif now < entry.since + seconds or not _can_time_out(state, rolling, entry):
             continue
-        if not (wait := _describe_stage_wait(state, rolling, entry, node)):
+        if not (wait := _check_stage(state, rolling, entry, node).wait):
             continue
         if entry.stage is WaveStage.RECOVER:
             names = join_names([other.node.name for _, other in _list_wave_nodes(state, rolling)])
@@ -241,30 +277,81 @@ def _describe_unavailable_peer(state: ClusterState, rolling: RollingOperation, n
     return ""
 
 
-def _describe_stage_wait(state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff) -> str:
-    """Return what a node waits for in its stage, or an empty string if the stage is complete."""
-    if entry.stage is WaveStage.RECORD:
-        if rolling.baseline is None:
-            return describe_disconnection(state, node) or wave_workloads.describe_baseline_wait(state)
-        return _find_start_blocker(state, rolling, node)
-    if entry.stage is WaveStage.RECOVER:
-        if not _is_in_stage(rolling.wave, WaveStage.RECOVER):
-            return "waiting for the other nodes of the wave"
-        return wave_workloads.describe_recovery_wait(state, rolling.baseline or WaveBaseline())
-    if entry.stage is WaveStage.UNCORDON:
-        return f"waiting for {node.node.name} to be uncordoned" if _has_drain_request(state, node) else ""
-    if entry.stage is WaveStage.DRAIN:
-        # A corrected spec can turn the drain off, or return to the node's current runtime.
-        is_required = get_drain_seconds(state, rolling) > 0 and (node.has_old_runtime or not state.cluster.conversion)
-        drain = check_drain(state, compute_cluster_diff(state), node.node) if is_required else None
-        return drain.wait_message if drain else _find_start_blocker(state, rolling, node)
-    if (status := _get_reboot_status(state, node)) and not status.is_settled:
-        return f"waiting for {node.node.name} to reboot"
-    return (
-        describe_disconnection(state, node)
-        or describe_unfinished_component(state, node, catalog.REPLACEMENT_ORDER)
-        or describe_cni_wait(state, node.node)
-    )
+def _check_stage(state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff) -> _StageStatus:
+    """Return what a node waits for in its current stage, and which stage follows."""
+    match entry.stage:
+        case WaveStage.RECORD:
+            return _check_record_stage(state, rolling, entry, node)
+        case WaveStage.DRAIN:
+            return _check_drain_stage(state, rolling, node)
+        case WaveStage.WORK:
+            return _check_work_stage(state, rolling, entry, node)
+        case WaveStage.UNCORDON:
+            return _check_uncordon_stage(state, rolling, node)
+        case WaveStage.RECOVER:
+            return _check_recover_stage(state, rolling)
+
+
+def _check_record_stage(
+    state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff
+) -> _StageStatus:
+    """Return the status of a node that waits for the wave's baseline, and then until it may go out of service."""
+    if rolling.baseline is None:
+        wait = describe_disconnection(state, node) or wave_workloads.describe_baseline_wait(state)
+    else:
+        wait = _find_start_blocker(state, rolling, node)
+    return _StageStatus(wait, WaveStage.DRAIN if entry.drains else _choose_stage_after_drain(state, node))
+
+
+def _check_drain_stage(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> _StageStatus:
+    """Return the status of a node that waits for its drain, and then until its components may stop."""
+    # A corrected spec can turn the drain off, or return to the node's current runtime.
+    is_required = get_drain_seconds(state, rolling) > 0 and not _is_conversion_skipped(state, node)
+    drain = check_drain(state, compute_cluster_diff(state), node.node) if is_required else None
+    wait = drain.wait_message if drain else _find_start_blocker(state, rolling, node)
+    return _StageStatus(wait, _choose_stage_after_drain(state, node))
+
+
+def _check_work_stage(state: ClusterState, rolling: RollingOperation, entry: WaveNode, node: NodeDiff) -> _StageStatus:
+    """Return the status of a node that waits for its reboot, and until its components are current and healthy."""
+    if (reboot := _get_reboot_status(state, node)) and not reboot.is_settled:
+        wait = f"waiting for {node.node.name} to reboot"
+    else:
+        wait = (
+            describe_disconnection(state, node)
+            or describe_unfinished_component(state, node, catalog.REPLACEMENT_ORDER)
+            or describe_cni_wait(state, node.node)
+        )
+    return _StageStatus(wait, WaveStage.UNCORDON if entry.drains else _choose_stage_after_uncordon(rolling))
+
+
+def _check_uncordon_stage(state: ClusterState, rolling: RollingOperation, node: NodeDiff) -> _StageStatus:
+    """Return the status of a node that waits for the removal of its drain request."""
+    wait = f"waiting for {node.node.name} to be uncordoned" if _has_drain_request(state, node) else ""
+    return _StageStatus(wait, _choose_stage_after_uncordon(rolling))
+
+
+def _check_recover_stage(state: ClusterState, rolling: RollingOperation) -> _StageStatus:
+    """Return the status of a node that waits for the rest of its wave, and then for the workloads."""
+    if _is_in_stage(rolling.wave, WaveStage.RECOVER):
+        wait = wave_workloads.describe_recovery_wait(state, rolling.baseline or WaveBaseline())
+    else:
+        wait = "waiting for the other nodes of the wave"
+    return _StageStatus(wait, next_stage=None)
+
+
+def _choose_stage_after_drain(state: ClusterState, node: NodeDiff) -> WaveStage:
+    return WaveStage.UNCORDON if _is_conversion_skipped(state, node) else WaveStage.WORK
+
+
+def _choose_stage_after_uncordon(rolling: RollingOperation) -> WaveStage | None:
+    has_baseline = rolling.baseline is not None and not rolling.baseline.is_empty
+    return WaveStage.RECOVER if has_baseline else None
+
+
+def _is_conversion_skipped(state: ClusterState, node: NodeDiff) -> bool:
+    """Return whether a conversion has no work on a node, because the node already has the runtime of the spec."""
+    return state.cluster.conversion is not None and not node.has_old_runtime
 
 
 def _get_reboot_status(state: ClusterState, node: NodeDiff) -> ObservedStatus | None:
