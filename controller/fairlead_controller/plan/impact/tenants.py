@@ -75,11 +75,33 @@ class _Namespace:
         return enforces_volume_sizes(self.settings, self.edition)
 
 
+@dataclass(frozen=True)
+class _Change:
+    """Two revisions of a cluster, with the tenant namespaces of each by name.
+
+    - `gained`: the tenant of each namespace that belonged to another tenant, or to none.
+    - `changed`: the namespaces that are gained, or get new settings or rules.
+    """
+
+    old: Cluster
+    new: Cluster
+    before: Mapping[str, _Namespace]
+    after: Mapping[str, _Namespace]
+    gained: Mapping[str, str]
+    changed: Mapping[str, _Namespace]
+
+
 Finder = Callable[[_Namespace, Objects], Iterable[Impact]]
 
 
 def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
     """Yield impact checks for tenants that are new, have changed or lose users."""
+    change = _compare_revisions(old, new)
+    for plan_check in _CHECK_PLANNERS:
+        yield from plan_check(change)
+
+
+def _compare_revisions(old: Cluster, new: Cluster) -> _Change:
     before = _list_namespaces(old)
     after = _list_namespaces(new)
     gained = {
@@ -93,59 +115,95 @@ def plan_checks(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
         for name, namespace in after.items()
         if gets_new_rules or name in gained or _omit_admins(namespace.settings) != _omit_admins(before[name].settings)
     }
-    if changed:
-        yield _build_tenant_check(
-            changed,
-            "whether existing objects in tenant namespaces comply with the tenants' new settings",
-            _RESOURCES,
-            _find_conflicts,
-        )
-    unchanged = {name: namespace for name, namespace in after.items() if name not in changed}
-    if unchanged and old.edition < Edition.TENANT_MEMBERS <= new.edition:
+    return _Change(old, new, before, after, gained, changed)
+
+
+def _plan_settings_check(change: _Change) -> Iterator[ImpactCheck]:
+    if change.changed:
+        topic = "whether existing objects in tenant namespaces comply with the tenants' new settings"
+        yield _build_tenant_check(change.changed, topic, _RESOURCES, _find_conflicts)
+
+
+def _plan_priority_check(change: _Change) -> Iterator[ImpactCheck]:
+    """Yield the check for the edition that limits priorities. The settings check covers the changed namespaces."""
+    unchanged = {name: namespace for name, namespace in change.after.items() if name not in change.changed}
+    if unchanged and change.old.edition < Edition.TENANT_MEMBERS <= change.new.edition:
         topic = "whether the tenants' workloads use PriorityClasses"
         yield _build_tenant_check(unchanged, topic, (*_WORKLOADS,), _find_rejected_workloads)
-    if restricted := find_tenants_without_tls_secrets(new) - find_tenants_without_tls_secrets(old):
-        yield _build_tenant_check(
-            {name: after[name] for name in sorted(restricted)},
-            "which Ingresses in tenant namespaces have their own TLS Secret",
-            ("ingresses",),
-            _find_tls_secrets,
-        )
-    had_scratch_quota = {name for name, namespace in before.items() if namespace.scratch_quota}
-    if limited := {name: item for name, item in after.items() if item.scratch_quota and name not in had_scratch_quota}:
+
+
+def _plan_tls_secret_check(change: _Change) -> Iterator[ImpactCheck]:
+    if names := find_tenants_without_tls_secrets(change.new) - find_tenants_without_tls_secrets(change.old):
+        restricted = {name: change.after[name] for name in sorted(names)}
+        topic = "which Ingresses in tenant namespaces have their own TLS Secret"
+        yield _build_tenant_check(restricted, topic, ("ingresses",), _find_tls_secrets)
+
+
+def _plan_scratch_check(change: _Change) -> Iterator[ImpactCheck]:
+    if limited := _select_newly_limited(change, lambda namespace: bool(namespace.scratch_quota)):
         topic = "which pods get a limit for ephemeral storage"
         yield _build_tenant_check(limited, topic, ("pods",), _find_newly_limited_pods)
-    had_volume_limits = {name for name, namespace in before.items() if namespace.limits_volumes}
-    if limited := {name: item for name, item in after.items() if item.limits_volumes and name not in had_volume_limits}:
+
+
+def _plan_volume_size_check(change: _Change) -> Iterator[ImpactCheck]:
+    if limited := _select_newly_limited(change, lambda namespace: namespace.limits_volumes):
         topic = "which local volumes get a size limit"
         yield _build_tenant_check(limited, topic, ("persistentvolumeclaims",), _find_newly_limited_volumes)
-    if granted := _list_domains(new).items() - _list_domains(old).items():
-        yield ImpactCheck(
-            "whether other namespaces already serve the tenants' new domains",
-            ("ingresses",),
-            partial(_find_served_domains, dict(granted), new.spec.spec.tenant_namespaces),
-        )
-    if reserving := _list_tenants_with_key_rules(new) - _list_tenants_with_key_rules(old):
-        yield ImpactCheck(
-            "which Ingresses use names that are reserved for another namespace",
-            ("ingresses", "namespaces"),
-            partial(_find_reserved_names, reserving),
-        )
-    if gained:
+
+
+def _select_newly_limited(change: _Change, has_limit: Callable[[_Namespace], bool]) -> dict[str, _Namespace]:
+    """Return the namespaces that have a limit only in the new revision."""
+    had_limit = {name for name, namespace in change.before.items() if has_limit(namespace)}
+    return {name: item for name, item in change.after.items() if has_limit(item) and name not in had_limit}
+
+
+def _plan_domain_check(change: _Change) -> Iterator[ImpactCheck]:
+    if granted := _list_domains(change.new).items() - _list_domains(change.old).items():
+        topic = "whether other namespaces already serve the tenants' new domains"
+        owners = change.new.spec.spec.tenant_namespaces
+        yield ImpactCheck(topic, ("ingresses",), partial(_find_served_domains, dict(granted), owners))
+
+
+def _plan_reserved_name_check(change: _Change) -> Iterator[ImpactCheck]:
+    if reserving := _list_tenants_with_key_rules(change.new) - _list_tenants_with_key_rules(change.old):
+        topic = "which Ingresses use names that are reserved for another namespace"
+        yield ImpactCheck(topic, ("ingresses", "namespaces"), partial(_find_reserved_names, reserving))
+
+
+def _plan_gained_namespace_check(change: _Change) -> Iterator[ImpactCheck]:
+    if change.gained:
         topic = "whether the tenants' new namespaces already exist"
-        yield ImpactCheck(topic, ("namespaces",), partial(_find_gained_namespaces, gained))
-    had_readers = before.keys() if old.edition >= Edition.TENANT_MEMBERS else set()
-    getting_readers = {name: namespace for name, namespace in after.items() if name not in had_readers}
-    if getting_readers and new.edition >= Edition.TENANT_MEMBERS:
+        yield ImpactCheck(topic, ("namespaces",), partial(_find_gained_namespaces, change.gained))
+
+
+def _plan_readers_binding_check(change: _Change) -> Iterator[ImpactCheck]:
+    had_readers = change.before.keys() if change.old.edition >= Edition.TENANT_MEMBERS else set()
+    getting_readers = {name: namespace for name, namespace in change.after.items() if name not in had_readers}
+    if getting_readers and change.new.edition >= Edition.TENANT_MEMBERS:
         topic = f"whether a RoleBinding named {READERS_BINDING} already exists"
         yield _build_tenant_check(getting_readers, topic, ("rolebindings",), _find_other_readers_binding)
-    if losing_users := {name: item for name, item in before.items() if _loses_users(item, after.get(name))}:
-        yield _build_tenant_check(
-            losing_users,
-            "whether users who are removed from a tenant's namespace keep any access",
-            ("rolebindings",),
-            _find_remaining_access,
-        )
+
+
+def _plan_remaining_access_check(change: _Change) -> Iterator[ImpactCheck]:
+    losing_users = {name: item for name, item in change.before.items() if _loses_users(item, change.after.get(name))}
+    if losing_users:
+        topic = "whether users who are removed from a tenant's namespace keep any access"
+        yield _build_tenant_check(losing_users, topic, ("rolebindings",), _find_remaining_access)
+
+
+_CHECK_PLANNERS = (
+    _plan_settings_check,
+    _plan_priority_check,
+    _plan_tls_secret_check,
+    _plan_scratch_check,
+    _plan_volume_size_check,
+    _plan_domain_check,
+    _plan_reserved_name_check,
+    _plan_gained_namespace_check,
+    _plan_readers_binding_check,
+    _plan_remaining_access_check,
+)
+"""Each function yields its check if the change requires it."""
 
 
 def plan_collision_checks(cluster: Cluster) -> Iterator[ImpactCheck]:
