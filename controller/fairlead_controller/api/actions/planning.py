@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -112,6 +112,15 @@ class Plan:
         return self.source.spec.name
 
 
+@dataclass(frozen=True)
+class _Proposal:
+    """The spec, image pins and edition that a plan proposes as the next revision."""
+
+    source: SpecSource
+    image_pins: ImagePins
+    edition: Edition
+
+
 async def compute_plan(
     deps: ApiDependencies, source: SpecSource, undo_of: Cluster | None = None, chart_hooks: str = ""
 ) -> Plan:
@@ -126,51 +135,99 @@ async def compute_plan(
     newest, last_applied = await deps.store.read(
         lambda repositories: _read_base_revisions(repositories, source.spec.name)
     )
-    if source.revision and source.revision != (newest.revision if newest else 0):
+    base_revision = newest.revision if newest else 0
+    _check_expected_revision(source, base_revision)
+    is_undo = undo_of is not None
+    if undo_of is not None:
+        proposal = _propose_undo(deps, source, undo_of, newest, last_applied)
+    elif newest is not None:
+        proposal = await _propose_change(deps, source, newest)
+    else:
+        proposal = _Proposal(source, await _choose_image_pins(deps, source, None), LATEST_EDITION)
+
+    releases = await _read_release_inputs(deps, newest, proposal.source.spec, chart_hooks, is_undo)
+    if source.revision:  # An update must not repeat the hooks of a failed Helm release.
+        releases = replace(releases, can_retry=False)
+    candidate, unchanged = _build_candidate(proposal, newest, releases)
+    state = await deps.reconciler.read_state(candidate)
+    if newest is not None:
+        state = replace(state, cluster=lifecycle.revise(newest, state, is_undo, deps.clock.now()))
+
+    source = replace(proposal.source, files=candidate.files)
+    source = _add_notes(source, _list_approval_notes(newest, state))
+    source = _add_notes(source, _list_new_tenant_notes(deps, source.spec, newest))
+    if get_volume_schedule(candidate):
+        source = _add_notes(source, await _list_volume_backup_notes(deps, state))
+
+    others = await deps.store.read(lambda repositories: repositories.clusters.all())
+    draft = Plan(source, state, base_revision, unchanged, (), "", previous=newest, is_undo=is_undo)
+    draft = replace(draft, release_statuses=releases.statuses)
+    plan = await run_planner(state, _complete_plan, draft, last_applied, others)
+    await deps.store.read(lambda repositories: check_plan_effects(repositories, plan))
+    return plan
+
+
+def _check_expected_revision(source: SpecSource, base_revision: int) -> None:
+    """Raise `Refused` if an update was prepared for a revision that is no longer the newest."""
+    if source.revision and source.revision != base_revision:
         raise Refused(
             f"Cluster {source.spec.name} has changed during the update. Nothing was changed.",
             "Run the command again.",
             reason=Reason.PLAN_CHANGED,
         )
-    if newest is not None and undo_of is None:
-        spec, kept_notes = keep_protections(source.spec, newest)
-        source = replace(source, spec=spec, notes=(*source.notes, *kept_notes))
-    image_pins = undo_of.image_pins if undo_of else await _choose_image_pins(deps, source, newest)
-    is_undo = undo_of is not None
-    kept = undo_of or (newest if _is_patch_update(source, newest) else None)
-    if newest is not None and kept is None:
-        image_pins, held_notes = await _exclude_reverted_builds(deps, source, newest, image_pins)
-        source = replace(source, notes=(*source.notes, *held_notes))
-    edition = kept.edition if kept else LATEST_EDITION
-    if newest is not None and not is_undo and edition >= Edition.TENANT_MEMBERS:
-        spec, limit_notes = keep_unlimited_tenants(source.spec, newest)
-        source = replace(source, spec=spec, notes=(*source.notes, *limit_notes))
+
+
+def _propose_undo(
+    deps: ApiDependencies, source: SpecSource, undo_of: Cluster, newest: Cluster | None, last_applied: Cluster | None
+) -> _Proposal:
+    """Return the proposal to return to the revision `undo_of`, with its edition and image builds."""
+    image_pins = undo_of.image_pins
     # After a failed canary, the pods of the last applied revision still run.
-    keeps_pods = undo_of is not None and last_applied is not None and undo_of.revision == last_applied.revision
-    if newest is not None and not keeps_pods and Edition.PUBLIC_SERVERS <= edition < Edition.APPLICATION_UPTIME:
+    keeps_pods = last_applied is not None and undo_of.revision == last_applied.revision
+    if newest is not None and not keeps_pods and _needs_gate_pin(undo_of.edition):
         image_pins = add_gate_pin(image_pins, newest, deps.images.get_platform_images)
-    releases = await _read_release_inputs(deps, newest, source.spec, chart_hooks, is_undo)
-    if source.revision:  # An update must not repeat the hooks of a failed Helm release.
-        releases = replace(releases, can_retry=False)
-    candidate, unchanged = _build_candidate(source, newest, image_pins, edition, releases)
-    source = replace(source, files=candidate.files)
-    state = await deps.reconciler.read_state(candidate)
-    if newest is not None:
-        state = replace(state, cluster=lifecycle.revise(newest, state, is_undo, deps.clock.now()))
-        if awaits_approval(state.cluster) and (rolling := state.cluster.rolling):
-            note = f"The {rolling.kind} still awaits approval. This plan is applied without it."
-            source = replace(source, notes=(*source.notes, note))
-    new_tenants = source.spec.spec.tenants.keys() - (newest.spec.spec.tenants if newest else ())
-    image_notes = list_inherited_image_notes(deps.images.expected.tags, source.spec.name, new_tenants)
-    source = replace(source, notes=(*source.notes, *image_notes))
-    if get_volume_schedule(candidate):
-        source = replace(source, notes=(*source.notes, *await _list_volume_backup_notes(deps, state)))
-    others = await deps.store.read(lambda repositories: repositories.clusters.all())
-    draft = Plan(source, state, newest.revision if newest else 0, unchanged, (), "", previous=newest, is_undo=is_undo)
-    draft = replace(draft, release_statuses=releases.statuses)
-    plan = await run_planner(state, _complete_plan, draft, last_applied, others)
-    await deps.store.read(lambda repositories: check_plan_effects(repositories, plan))
-    return plan
+    return _Proposal(source, image_pins, undo_of.edition)
+
+
+async def _propose_change(deps: ApiDependencies, source: SpecSource, newest: Cluster) -> _Proposal:
+    """Return the proposal to change an existing cluster. Only a patch update keeps the cluster's edition."""
+    spec, protection_notes = keep_protections(source.spec, newest)
+    source = _add_notes(replace(source, spec=spec), protection_notes)
+    image_pins = await _choose_image_pins(deps, source, newest)
+    if _is_patch_update(source, newest):
+        edition = newest.edition
+    else:
+        edition = LATEST_EDITION
+        image_pins, held_notes = await _exclude_reverted_builds(deps, source, newest, image_pins)
+        source = _add_notes(source, held_notes)
+    if edition >= Edition.TENANT_MEMBERS:
+        spec, limit_notes = keep_unlimited_tenants(source.spec, newest)
+        source = _add_notes(replace(source, spec=spec), limit_notes)
+    if _needs_gate_pin(edition):
+        image_pins = add_gate_pin(image_pins, newest, deps.images.get_platform_images)
+    return _Proposal(source, image_pins, edition)
+
+
+def _needs_gate_pin(edition: Edition) -> bool:
+    """Return whether a revision of this edition gets the ingress add-on's gate only through an image pin."""
+    return Edition.PUBLIC_SERVERS <= edition < Edition.APPLICATION_UPTIME
+
+
+def _add_notes(source: SpecSource, notes: Iterable[str]) -> SpecSource:
+    return replace(source, notes=(*source.notes, *notes))
+
+
+def _list_approval_notes(newest: Cluster | None, state: ClusterState) -> list[str]:
+    """Return a note if an existing cluster's rolling operation still awaits approval after the plan."""
+    if newest is not None and awaits_approval(state.cluster) and (rolling := state.cluster.rolling):
+        return [f"The {rolling.kind} still awaits approval. This plan is applied without it."]
+    return []
+
+
+def _list_new_tenant_notes(deps: ApiDependencies, spec: ClusterSpec, newest: Cluster | None) -> Iterable[str]:
+    """Return the notes about existing images that the spec's new tenants inherit."""
+    new_tenants = spec.spec.tenants.keys() - (newest.spec.spec.tenants if newest else ())
+    return list_inherited_image_notes(deps.images.expected.tags, spec.name, new_tenants)
 
 
 async def _read_release_inputs(
@@ -245,12 +302,11 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
         *list_tenant_site_notes(newest, candidate, state.fleet),
         *list_zone_notes(newest, candidate),
     )
-    source = replace(source, notes=(*source.notes, *list_pool_notes(newest, candidate, state.fleet), *network_notes))
+    source = _add_notes(source, (*list_pool_notes(newest, candidate, state.fleet), *network_notes))
     state, encryption_notes = preview_encryption(newest, state)
-    source = replace(source, notes=(*source.notes, *list_security_notes(newest, candidate), *encryption_notes))
-    gap_notes = (*list_tenant_notes(newest, candidate), *list_group_prefix_notes(candidate))
-    source = replace(source, notes=(*source.notes, *gap_notes))
-    source = replace(source, notes=(*source.notes, *list_window_notes(candidate, state.fleet)))
+    source = _add_notes(source, (*list_security_notes(newest, candidate), *encryption_notes))
+    source = _add_notes(source, (*list_tenant_notes(newest, candidate), *list_group_prefix_notes(candidate)))
+    source = _add_notes(source, list_window_notes(candidate, state.fleet))
     _check_address_conflicts(source, state, [cluster.spec for cluster in others])
     _check_object_conflicts(source, state)
     moves = tuple(schedule.add_wait_reasons(state, move_planner.plan_moves(state)))
@@ -331,29 +387,38 @@ def _is_patch_update(source: SpecSource, newest: Cluster | None) -> bool:
 
 async def _choose_image_pins(deps: ApiDependencies, source: SpecSource, newest: Cluster | None) -> ImagePins:
     """Return the versions and builds for a spec's revision. While the registry is not running, no build changes."""
-    images, version = deps.images, source.spec.spec.kubernetes
-    # After a restore of the database, the nodes can run patches that its revision does not have.
-    reports = (agent.assignment for agent in deps.sessions.get_ahead_agents().values())
-    running = [list_running_versions(item) for item in reports if item and item.cluster == source.spec.name]
-    release = choose_release(version, newest, images.expected.tags, source.versions, running)
-    if newest is not None and release != choose_release(version, newest, (), source.versions, running):
-        # An imported patch replaces a missing one, but it must not be a patch that the cluster has reverted.
-        updated = await deps.store.read(partial(list_updated_tags, cluster=newest.name))
-        release = choose_release(version, newest, images.expected.tags.keys() - updated, source.versions, running)
-    is_update = _is_patch_update(source, newest)
-    has_pinned_builds = (
-        newest is not None and newest.edition >= Edition.PUBLIC_SERVERS and any(newest.image_pins.values())
-    )
-    if newest is not None and (is_update or (has_pinned_builds and not images.registry)):
-        release = patch_release(newest, version, source.versions)
+    images = deps.images
+    release = await _choose_image_versions(deps, source, newest)
     if not images.registry:
         return record_versions(release, newest.image_pins if newest else {})
     # A lost build keeps its pin, but gets no new pin, because it may never be recovered.
     lost = images.expected.builds.keys() - images.inventory.builds.keys()
     pins = choose_pins(release, newest, images.get_platform_images, lost)
-    return record_versions(
-        release, keep_builds(release, pins, newest, source.rebuilt) if newest and is_update else pins
-    )
+    if newest is not None and _is_patch_update(source, newest):
+        pins = keep_builds(release, pins, newest, source.rebuilt)
+    return record_versions(release, pins)
+
+
+async def _choose_image_versions(
+    deps: ApiDependencies, source: SpecSource, newest: Cluster | None
+) -> catalog.KubernetesRelease:
+    """Return the image tags for a spec's revision."""
+    images = deps.images
+    version = source.spec.spec.kubernetes
+    # After a restore of the database, the nodes can run patches that its revision does not have.
+    reports = (agent.assignment for agent in deps.sessions.get_ahead_agents().values())
+    running = [list_running_versions(item) for item in reports if item and item.cluster == source.spec.name]
+    release = choose_release(version, newest, images.expected.tags, source.versions, running)
+    if newest is None:
+        return release
+    if release != choose_release(version, newest, (), source.versions, running):
+        # An imported patch replaces a missing one, but it must not be a patch that the cluster has reverted.
+        updated = await deps.store.read(partial(list_updated_tags, cluster=newest.name))
+        release = choose_release(version, newest, images.expected.tags.keys() - updated, source.versions, running)
+    has_pinned_builds = newest.edition >= Edition.PUBLIC_SERVERS and any(newest.image_pins.values())
+    if _is_patch_update(source, newest) or (has_pinned_builds and not images.registry):
+        return patch_release(newest, version, source.versions)
+    return release
 
 
 async def _exclude_reverted_builds(
@@ -373,15 +438,14 @@ async def _exclude_reverted_builds(
     return {**pins, **held}, [note]
 
 
-def _build_candidate(
-    source: SpecSource, newest: Cluster | None, image_pins: ImagePins, edition: Edition, releases: HelmReleaseInputs
-) -> tuple[Cluster, bool]:
+def _build_candidate(proposal: _Proposal, newest: Cluster | None, releases: HelmReleaseInputs) -> tuple[Cluster, bool]:
     """Return the cluster revision that applying a submitted spec would create, and whether it equals the newest one."""
+    source = proposal.source
     candidate = Cluster(source.spec.name, (newest.revision if newest else 0) + 1, source.spec, source.files)
     candidate = replace(
         candidate,
-        edition=edition,
-        image_pins=image_pins,
+        edition=proposal.edition,
+        image_pins=proposal.image_pins,
         born_with_addons=newest.born_with_addons if newest else not has_always_pull_images(source.spec.spec),
         born_secure=newest is not None and newest.born_secure,
     )
