@@ -18,7 +18,7 @@ restart, the existing members count as checked, so that a large fleet is not ins
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -27,7 +27,7 @@ from fairlead_controller.api.actions.node_checks import build_member_targets
 from fairlead_controller.api.actions.preflight import CONTROL_PLANE_PORTS, PreflightResult, run_preflight
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.event import Event
-from fairlead_controller.model.node import Claim, Fleet, NodeRole
+from fairlead_controller.model.node import Claim, Fleet, Node, NodeRole
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.inspection import FIREWALL_STEP
@@ -80,29 +80,30 @@ class JoinChecker:
 
     def _track_members(self, claims: dict[str, Claim]) -> None:
         """Schedule the checks for new members and roles, and discard the former members. `claims` is by node ID."""
-        findings = self._deps.join_findings
         previous_claims = claims if self._claims is None else self._claims
         self._claims = claims
-        for node_id, previous in previous_claims.items():
-            if node_id not in claims or claims[node_id].cluster != previous.cluster:
-                self._stop_checking(node_id)
-        changed_control_planes: set[str] = set()
-        for node_id, claim in claims.items():
-            old = previous_claims.get(node_id)
-            if old is None or old.cluster != claim.cluster:
-                if findings.reviewed.pop(node_id, "") != claim.cluster:
-                    self._due_at[node_id] = 0.0
-            elif old.role is claim.role:
-                continue
-            if claim.role is NodeRole.CONTROL_PLANE:
-                changed_control_planes.add(claim.cluster)
+        for claim in _list_claims_missing_from(previous_claims, claims):
+            self._stop_checking(claim.node_id)
+        for claim in _list_claims_missing_from(claims, previous_claims):
+            if self._deps.join_findings.reviewed.pop(claim.node_id, "") != claim.cluster:
+                self._due_at[claim.node_id] = 0.0
+        self._schedule_firewall_checks(previous_claims, claims)
+
+    def _schedule_firewall_checks(self, previous_claims: Mapping[str, Claim], claims: Mapping[str, Claim]) -> None:
+        """Schedule a firewall check for all control plane nodes of each existing cluster that has gained one."""
+        previous_members = {(claim.node_id, claim.cluster, claim.role) for claim in previous_claims.values()}
+        control_plane = [claim for claim in claims.values() if claim.role is NodeRole.CONTROL_PLANE]
+        changed_clusters = {
+            claim.cluster
+            for claim in control_plane
+            if (claim.node_id, claim.cluster, claim.role) not in previous_members
+        }
         existing_clusters = {claim.cluster for claim in previous_claims.values()}
-        changed_control_planes &= existing_clusters - findings.unchecked_firewalls
-        for node_id, claim in claims.items():
-            is_affected = claim.cluster in changed_control_planes and claim.role is NodeRole.CONTROL_PLANE
-            if is_affected and node_id not in self._due_at:
-                self._due_at[node_id] = 0.0
-                self._firewall_only_ids.add(node_id)
+        changed_clusters &= existing_clusters - self._deps.join_findings.unchecked_firewalls
+        for claim in control_plane:
+            if claim.cluster in changed_clusters and claim.node_id not in self._due_at:
+                self._due_at[claim.node_id] = 0.0
+                self._firewall_only_ids.add(claim.node_id)
 
     def _stop_checking(self, node_id: str) -> None:
         self._due_at.pop(node_id, None)
@@ -111,19 +112,23 @@ class JoinChecker:
         self._deps.join_findings.errors.pop(node_id, None)
 
     async def _record_result(self, result: PreflightResult) -> None:
+        """Record the errors of a node, or stop checking it. An inconclusive result only schedules the next check."""
         node = result.target.node
-        known_errors = self._deps.join_findings.errors
         self._due_at[node.id] = self._deps.clock.now() + RECHECK_SECONDS
         if result.inspection is None or result.target.cluster is None:
             return
         errors = tuple(item for item in result.findings if item.is_error and item.check not in _IGNORED_CHECKS)
         is_firewall_unknown = any(gap.startswith(FIREWALL_STEP) for gap in result.inspection.inspection.gaps)
-        if not errors and result.target.only_ports and is_firewall_unknown:
-            return
-        failed_before = self._failed_checks.pop(node.id, set())
-        if not errors:
+        is_inconclusive = result.target.only_ports and is_firewall_unknown
+        if errors:
+            await self._record_errors(node, result.target.cluster.name, errors)
+        elif not is_inconclusive:
             self._stop_checking(node.id)
-            return
+
+    async def _record_errors(self, node: Node, cluster: str, errors: Sequence[Finding]) -> None:
+        """Report the checks that have failed twice in a row. If none has, repeat the checks soon."""
+        known_errors = self._deps.join_findings.errors
+        failed_before = self._failed_checks.pop(node.id, set())
         self._failed_checks[node.id] = {error.check for error in errors}
         confirmed = tuple(error for error in errors if error.check in failed_before)
         if not confirmed:
@@ -132,12 +137,19 @@ class JoinChecker:
             return
         if node.id not in known_errors:
             message = _describe_errors(node.name, confirmed)
-            event = Event("checks-failed", message, result.target.cluster.name, node.name)
+            event = Event("checks-failed", message, cluster, node.name)
             await mutations.commit_change(self._deps, partial(self._store_event, event))
         known_errors[node.id] = confirmed
 
     def _store_event(self, event: Event, repositories: Repositories) -> None:
         repositories.events.append(event, self._deps.clock.now())
+
+
+def _list_claims_missing_from(claims: Mapping[str, Claim], others: Mapping[str, Claim]) -> list[Claim]:
+    """Return the claims whose node is free or in another cluster according to `others`."""
+    return [
+        claim for node_id, claim in claims.items() if node_id not in others or others[node_id].cluster != claim.cluster
+    ]
 
 
 def _describe_errors(node: str, errors: Sequence[Finding]) -> str:

@@ -51,12 +51,7 @@ def _check_suitable(node: Node, role: NodeRole, cluster: Cluster, fleet: Fleet) 
 def _choose_by_placement(membership: NodeMembership, cluster: Cluster, fleet: Fleet) -> Node:
     """Return the node that the planner would add to the role if the old node were gone. Raises `Refused`."""
     old = membership.node
-    fleet_without_old = replace(
-        fleet,
-        nodes=tuple(node for node in fleet.nodes if node.id != old.id),
-        claims=tuple(claim for claim in fleet.claims if claim.node_id != old.id),
-    )
-    placement = place_nodes(_select_by_count(cluster), fleet_without_old)
+    placement = place_nodes(_select_by_count(cluster), _omit_node(fleet, old.id))
     placed_ids = [
         claim.node_id
         for claim in placement.claims
@@ -69,6 +64,15 @@ def _choose_by_placement(membership: NodeMembership, cluster: Cluster, fleet: Fl
     if placement.problems or not candidate_ids:
         raise _build_refusal(f"No free node is available to replace {old.name}.")
     return fleet.get_node(candidate_ids[0])
+
+
+def _omit_node(fleet: Fleet, node_id: str) -> Fleet:
+    """Return the fleet without a node and its claim."""
+    return replace(
+        fleet,
+        nodes=tuple(node for node in fleet.nodes if node.id != node_id),
+        claims=tuple(claim for claim in fleet.claims if claim.node_id != node_id),
+    )
 
 
 def _select_by_count(cluster: Cluster) -> Cluster:

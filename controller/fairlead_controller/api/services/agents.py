@@ -128,13 +128,18 @@ def _select_nodes(repositories: Repositories, request: agents_pb2.UpgradeAgentsR
     if not request.cluster:
         return selected
     cluster = parse_resource_name(CLUSTERS, request.cluster, "cluster")
-    if repositories.clusters.get(cluster) is None:
-        raise build_not_found_error(CLUSTERS, cluster)
-    members = {claim.node_id for claim in repositories.claims.all() if claim.cluster == cluster}
+    members = _read_member_ids(repositories, cluster)
     for name in names:
         if nodes[name].id not in members:
             raise Invalid(f"Node {name} is not in cluster {cluster}.", "Select either nodes or a cluster.")
     return [node for node in selected if node.id in members]
+
+
+def _read_member_ids(repositories: Repositories, cluster: str) -> set[str]:
+    """Return the IDs of a cluster's nodes. Raises `Missing` if the cluster does not exist."""
+    if repositories.clusters.get(cluster) is None:
+        raise build_not_found_error(CLUSTERS, cluster)
+    return {claim.node_id for claim in repositories.claims.all() if claim.cluster == cluster}
 
 
 def _find_builds(images: FleetImages, reference: str) -> Mapping[str, AgentBuild]:

@@ -41,9 +41,7 @@ def select_nodes(repositories: Repositories, request: reboots_pb2.RebootNodesReq
     if bool(request.names) == bool(request.cluster):
         raise Invalid("Specify either nodes or a cluster to reboot.", "Run `fairlead node ls` to list the nodes.")
     if request.cluster:
-        name = parse_resource_name(CLUSTERS, request.cluster, "cluster")
-        claimed = {claim.node_id for claim in repositories.claims.all() if claim.cluster == name}
-        nodes = [node for node in repositories.nodes.all() if node.id in claimed and not (node.revoked or node.leaves)]
+        name, nodes = _find_cluster_nodes(repositories, request)
     else:
         name, nodes = _find_named_nodes(repositories, request)
     nodes.sort(key=lambda node: node.name)
@@ -53,6 +51,13 @@ def select_nodes(repositories: Repositories, request: reboots_pb2.RebootNodesReq
         tuple(node for node in nodes if node.id not in skipped_ids),
         tuple(node for node in nodes if node.id in skipped_ids),
     )
+
+
+def _find_cluster_nodes(repositories: Repositories, request: reboots_pb2.RebootNodesRequest) -> tuple[str, list[Node]]:
+    """Return the name of the requested cluster, and its nodes that are neither revoked nor leaving."""
+    name = parse_resource_name(CLUSTERS, request.cluster, "cluster")
+    claimed = {claim.node_id for claim in repositories.claims.all() if claim.cluster == name}
+    return name, [node for node in repositories.nodes.all() if node.id in claimed and not (node.revoked or node.leaves)]
 
 
 def _find_named_nodes(repositories: Repositories, request: reboots_pb2.RebootNodesRequest) -> tuple[str, list[Node]]:
