@@ -32,29 +32,41 @@ def list_off_site_backups(
     facts: ClusterFacts, storage: S3Settings | None, controller: ControllerBackup | None
 ) -> Iterator[OffSiteBackup]:
     """Yield each kind of data that a recovery needs, with its newest backup in S3."""
+    if may_have_volumes(facts.cluster, facts.volumes.inventory):
+        yield _build_volume_backup(facts, storage)
+    yield _build_backup("etcd", storage, facts.backups.interval_seconds > 0, _find_newest_s3_snapshot_time(facts))
+    yield _build_backup("controller", storage, True, controller.created_at if controller else 0.0)
+    images_at = controller.created_at if controller and controller.has_images else 0.0
+    yield _build_backup("images", storage, storage is not None and storage.include_images, images_at)
 
-    def build(kind: str, is_scheduled: bool, created_at: float, total: int = 0, backed_up: int = 0) -> OffSiteBackup:
-        if storage is None:
-            return OffSiteBackup(kind=kind, state=applications_pb2.OFF_SITE_BACKUP_STATE_NO_STORAGE, total_items=total)
-        state = applications_pb2.OFF_SITE_BACKUP_STATE_NOT_SCHEDULED
-        if is_scheduled:
-            state = applications_pb2.OFF_SITE_BACKUP_STATE_SCHEDULED
-        time = to_timestamp(created_at)
-        return OffSiteBackup(kind=kind, state=state, backup_time=time, total_items=total, backed_up_items=backed_up)
 
+def _build_volume_backup(facts: ClusterFacts, storage: S3Settings | None) -> OffSiteBackup:
+    """Return the entry for all volumes. It has the time of the volume whose newest backup is the oldest."""
     volumes = [item for item in facts.volumes.volumes if not item.volume.is_excluded]
     times = [item.backup.created_at for item in volumes if item.backup]
-    if may_have_volumes(facts.cluster, facts.volumes.inventory):
-        backup = build("volumes", facts.volumes.interval_seconds > 0, min(times, default=0.0), len(volumes), len(times))
-        settings = facts.cluster.spec.spec.backups
-        backup.has_setting = settings is not None and settings.volumes is not None
-        yield backup
-    snapshots = (
+    backup = _build_backup("volumes", storage, facts.volumes.interval_seconds > 0, min(times, default=0.0))
+    backup.total_items = len(volumes)
+    if storage is not None:
+        backup.backed_up_items = len(times)
+    settings = facts.cluster.spec.spec.backups
+    backup.has_setting = settings is not None and settings.volumes is not None
+    return backup
+
+
+def _find_newest_s3_snapshot_time(facts: ClusterFacts) -> float:
+    """Return the Unix time of the newest etcd snapshot in S3 that is not in the future, or 0."""
+    times = (
         record.created_at
         for record in facts.backups.snapshots
         if record.created_at <= facts.now and any(copy.location is CopyLocation.S3 for copy in record.copies)
     )
-    yield build("etcd", facts.backups.interval_seconds > 0, max(snapshots, default=0.0))
-    yield build("controller", True, controller.created_at if controller else 0.0)
-    images_at = controller.created_at if controller and controller.has_images else 0.0
-    yield build("images", storage is not None and storage.include_images, images_at)
+    return max(times, default=0.0)
+
+
+def _build_backup(kind: str, storage: S3Settings | None, is_scheduled: bool, created_at: float) -> OffSiteBackup:
+    if storage is None:
+        return OffSiteBackup(kind=kind, state=applications_pb2.OFF_SITE_BACKUP_STATE_NO_STORAGE)
+    state = applications_pb2.OFF_SITE_BACKUP_STATE_NOT_SCHEDULED
+    if is_scheduled:
+        state = applications_pb2.OFF_SITE_BACKUP_STATE_SCHEDULED
+    return OffSiteBackup(kind=kind, state=state, backup_time=to_timestamp(created_at))

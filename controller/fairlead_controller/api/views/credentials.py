@@ -46,19 +46,10 @@ async def load_credential_messages(deps: ApiDependencies, state: ClusterState) -
     credentials = await load_credentials(deps)
     if deps.images.registry:
         credentials.append(Credential(Kind.FLEET_REGISTRY, "", 0, Renewer.CONTROLLER))
-    credentials += (
-        Credential(Kind.JOIN_TOKEN, token.id, token.expires_at, user=token.creator)
-        for token in await deps.store.read(lambda repositories: repositories.tokens.all())
-        if token.expires_at > now and not (token.revoked_at or token.is_used_up or token.pool)
-    )
+    credentials += await _load_join_tokens(deps, now)
     if caller.role is not Role.ADMIN or caller.clusters:
         credentials = [item for item in credentials if item.user == caller.name]
-    members = {claim.node_id for claim in state.fleet.list_claims(state.cluster.name)}
-    credentials += (
-        Credential(Kind.AGENT, node.name, node.certificate_ends, Renewer.AGENT)
-        for node in state.fleet.nodes
-        if node.id in members
-    )
+    credentials += _list_agent_certificates(state)
     return [
         certificates_pb2.Credential(
             kind=item.kind,
@@ -92,6 +83,25 @@ def collect_credential_metrics(credentials: Iterable[Credential], now: float) ->
             expiry.add_metric(values, item.expires_at)
             expiring.add_metric(values, item.needs_warning(now))
     return [expiry, expiring]
+
+
+async def _load_join_tokens(deps: ApiDependencies, now: float) -> list[Credential]:
+    """Return the join tokens that are still valid, except those of node pools."""
+    return [
+        Credential(Kind.JOIN_TOKEN, token.id, token.expires_at, user=token.creator)
+        for token in await deps.store.read(lambda repositories: repositories.tokens.all())
+        if token.expires_at > now and not (token.revoked_at or token.is_used_up or token.pool)
+    ]
+
+
+def _list_agent_certificates(state: ClusterState) -> list[Credential]:
+    """Return the certificates of the agents on a cluster's nodes."""
+    members = {claim.node_id for claim in state.fleet.list_claims(state.cluster.name)}
+    return [
+        Credential(Kind.AGENT, node.name, node.certificate_ends, Renewer.AGENT)
+        for node in state.fleet.nodes
+        if node.id in members
+    ]
 
 
 def _read_users(repositories: Repositories, now: float) -> Iterator[Credential]:

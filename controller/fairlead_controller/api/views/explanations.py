@@ -27,7 +27,7 @@ from fairlead_controller.model.operation import Operation, OperationKind
 from fairlead_controller.plan.desired.connectivity_checks import PODS
 from fairlead_controller.plan.desired.helm_releases import read_helm_releases
 from fairlead_controller.plan.operations.restore.progress import is_running
-from fairlead_controller.plan.status.blockers import WATCH_HINT, ExplainScope, find_blocking_concerns
+from fairlead_controller.plan.status.blockers import WATCH_HINT, BlockingConcern, ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.causes import EventHistory, Place, RequestedChange
 from fairlead_controller.plan.status.checks import OPERATION_STOPPED, ROLLOUT_PAUSED
 from fairlead_controller.plan.status.cordons import CORDON
@@ -251,30 +251,39 @@ async def _explain_free_node(deps: ApiDependencies, node: Node, clusters: Sequen
 async def _explain_cluster(deps: ApiDependencies, cluster: Cluster, target: ExplainScope) -> Sequence[Explanation]:
     """Return the `fairlead why` explanations for a cluster, or for the node or component that `target` selects."""
     assessment = await assess_cluster(deps, cluster)
-    if is_running(cluster) and assessment.operation is not None:
-        return explain_running_restore(assessment.state, assessment.operation, assessment.concerns)
-    steps = (
-        (await deps.reconciler.get_operation_progress(assessment.operation))[1]
-        if assessment.operation is not None
-        else ()
-    )
     state = assessment.state
     operation = assessment.operation
+    if is_running(cluster) and operation is not None:
+        return explain_running_restore(state, operation, assessment.concerns)
+    steps = (await deps.reconciler.get_operation_progress(operation))[1] if operation is not None else ()
     blocking = await run_planner(state, find_blocking_concerns, state, operation, assessment.concerns, steps, target)
     problems = blocking[:MAX_EXPLANATIONS]
     phases: list[Explanation] = []
-    if cluster.rolling is not None and assessment.operation is not None and not (target.node or target.component):
-        # The phase explains its own error, and why the remaining changes wait.
-        code = OPERATION_STOPPED if cluster.rolling.error else ROLLOUT_PAUSED if cluster.paused else ""
-        phases = [replace(item, code=code) for item in explain_phase(state, assessment.operation, WATCH_HINT)]
-        other_concerns = {concern for concern in assessment.concerns if concern.code != OPERATION_STOPPED}
-        problems = tuple(problem for problem in problems if problem.concern in other_concerns)
-    locations = list_places_to_explain(assessment.state, problems, target)
+    is_whole_cluster = not (target.node or target.component)
+    if cluster.rolling is not None and operation is not None and is_whole_cluster:
+        phases = [replace(item, code=_get_phase_code(cluster)) for item in explain_phase(state, operation, WATCH_HINT)]
+        problems = _omit_explained_by_phase(problems, assessment)
+    locations = list_places_to_explain(state, problems, target)
     history = await deps.store.read(partial(_read_history, assessment=assessment, locations=locations))
     explanations = await run_planner(state, build_explanations, state, problems, target, history)
     if phases:
         return (*phases, *(explanations if problems else ()))
     return explanations
+
+
+def _get_phase_code(cluster: Cluster) -> str:
+    """Return the concern code for a rolling operation that is stopped or paused, or an empty string."""
+    if cluster.rolling is not None and cluster.rolling.error:
+        return OPERATION_STOPPED
+    return ROLLOUT_PAUSED if cluster.paused else ""
+
+
+def _omit_explained_by_phase(
+    problems: Sequence[BlockingConcern], assessment: ClusterAssessment
+) -> tuple[BlockingConcern, ...]:
+    """Return the problems without a rolling operation's own error, and without the changes that wait for its phase."""
+    other_concerns = {concern for concern in assessment.concerns if concern.code != OPERATION_STOPPED}
+    return tuple(problem for problem in problems if problem.concern in other_concerns)
 
 
 def _read_history(

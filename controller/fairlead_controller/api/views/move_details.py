@@ -6,7 +6,7 @@ only "+" and "~" lines in a long plan. File contents are never shown, because so
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from fairlead_controller.model.cluster_state import ClusterState
@@ -114,13 +114,25 @@ def _describe_dropped(dropped: Mapping[str, object], current: Assignment, target
             continue
         if not isinstance(entry, ObjectSpec) or not get_object_policy(entry).owner:
             yield f"- {name}"
-        elif container := find_cascading_parent(entry, containers):
-            if get_object_policy(entry).keep_on_removal:
-                yield f"- remove {entry.name} (because deleting {container} also deletes this object)"
-        elif reason := explain_why_kept(entry, remaining):
-            yield f"{name} is kept in the cluster but no longer managed: {reason}"
-        elif get_object_policy(entry).keep_on_removal:  # The planner reports the other objects as removed.
-            yield f"{name} is kept in the cluster but no longer managed"
+        else:
+            yield from _describe_dropped_object(name, entry, containers, remaining)
+
+
+def _describe_dropped_object(
+    label: str, spec: ObjectSpec, containers: Iterable[ObjectSpec], remaining: Collection[str]
+) -> Iterator[str]:
+    """Yield a line if a dropped object is kept, or is deleted against its policy. The planner reports other removals.
+
+    `containers` are the Namespaces and CRDs that are deleted, and `remaining` has the names of the desired objects.
+    """
+    should_keep = get_object_policy(spec).keep_on_removal
+    if container := find_cascading_parent(spec, containers):
+        if should_keep:
+            yield f"- remove {spec.name} (because deleting {container} also deletes this object)"
+    elif reason := explain_why_kept(spec, remaining):
+        yield f"{label} is kept in the cluster but no longer managed: {reason}"
+    elif should_keep:
+        yield f"{label} is kept in the cluster but no longer managed"
 
 
 def _is_kept_policy_of_addon(spec: ObjectSpec) -> bool:
