@@ -72,11 +72,20 @@ def parse_s3_options(options: S3Options) -> S3Settings:
 
 def _list_problems(settings: S3Settings) -> Iterator[Problem]:
     """Yield the problems with the settings. They quote no URL, because a user may have put a secret into it."""
+    yield from _list_url_problems(settings)
+    yield from _list_server_problems(settings)
+    yield from _list_credential_problems(settings)
+
+
+def _list_url_problems(settings: S3Settings) -> Iterator[Problem]:
     if not _BUCKET.fullmatch(settings.bucket):
         yield Problem("url", "must be s3://BUCKET or s3://BUCKET/PREFIX, with the server's address as the endpoint")
     prefix = settings.prefix
     if not prefix.isprintable() or len(prefix.encode()) > MAX_PREFIX_BYTES or {".", ".."} & set(prefix.split("/")):
         yield Problem("url", f"the prefix must be a path of at most {MAX_PREFIX_BYTES} bytes, without . or ..")
+
+
+def _list_server_problems(settings: S3Settings) -> Iterator[Problem]:
     if settings.endpoint and not _is_valid_endpoint(settings.endpoint):
         yield Problem("endpoint", "must be https://HOST[:PORT] or http://HOST[:PORT], without credentials")
     elif (
@@ -91,6 +100,9 @@ def _list_problems(settings: S3Settings) -> Iterator[Problem]:
         yield Problem("ca_file", "requires an https:// endpoint")
     if settings.region and not _REGION.fullmatch(settings.region):
         yield Problem("region", "must be a name such as eu-central-1")
+
+
+def _list_credential_problems(settings: S3Settings) -> Iterator[Problem]:
     if not _ACCESS_KEY_ID.fullmatch(settings.access_key_id):
         yield Problem("access_key_id", "is required, and must be ASCII text without spaces")
     if not (0 < len(settings.secret_access_key) <= _MAX_SECRET_LENGTH and settings.secret_access_key.isprintable()):

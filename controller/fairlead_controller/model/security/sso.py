@@ -68,18 +68,24 @@ class SsoSettings:
         A session has either a role for clusters, or a role in one tenant. `tenant` selects one, as TENANT or
         CLUSTER/TENANT. The default is the tenant with the highest role, if the groups grant nothing else.
         """
-        matches = [mapping for mapping in self.mappings if mapping.group in groups]
-        if tenant or role.startswith("tenant-"):
-            matches = [mapping for mapping in matches if mapping.is_for_tenant(tenant)]
-        chosen = max(matches, key=lambda mapping: ROLES.index(mapping.role), default=None)
-        matches = [mapping for mapping in matches if chosen and mapping.tenant == chosen.tenant]
-        role = role or max((mapping.role for mapping in matches), key=ROLES.index, default=ROLES[0])
-        matches = [mapping for mapping in matches if ROLES.index(mapping.role) >= ROLES.index(role)]
+        matches = self._select_mappings(groups, role, tenant)
         if not matches:
             return None
-        is_limited = all(mapping.clusters for mapping in matches)
-        clusters = sorted({cluster for mapping in matches for cluster in mapping.clusters}) if is_limited else []
-        return Grant(role, tuple(clusters), tuple(sorted({mapping.group for mapping in matches})))
+        highest = max(matches, key=lambda mapping: ROLES.index(mapping.role))
+        role = role or highest.role
+        granting = [
+            mapping
+            for mapping in matches
+            if mapping.tenant == highest.tenant and ROLES.index(mapping.role) >= ROLES.index(role)
+        ]
+        return _build_grant(role, granting) if granting else None
+
+    def _select_mappings(self, groups: Collection[str], role: str, tenant: str) -> list[GroupMapping]:
+        """Return the mappings of these groups. A request for a tenant or a tenant role selects only tenant roles."""
+        matches = [mapping for mapping in self.mappings if mapping.group in groups]
+        if tenant or role.startswith("tenant-"):
+            return [mapping for mapping in matches if mapping.is_for_tenant(tenant)]
+        return matches
 
     def allows_sessions_of(self, previous: SsoSettings) -> bool:
         """Return whether these settings would grant every session that the previous settings granted."""
@@ -89,3 +95,10 @@ class SsoSettings:
             and self.session_seconds >= previous.session_seconds
             and all(any(new.includes(old) for new in self.mappings) for old in previous.mappings)
         )
+
+
+def _build_grant(role: str, mappings: Collection[GroupMapping]) -> Grant:
+    """Return a grant for the clusters of all mappings. One mapping for the whole fleet removes the limit."""
+    is_limited = all(mapping.clusters for mapping in mappings)
+    clusters = sorted({cluster for mapping in mappings for cluster in mapping.clusters}) if is_limited else []
+    return Grant(role, tuple(clusters), tuple(sorted({mapping.group for mapping in mappings})))
