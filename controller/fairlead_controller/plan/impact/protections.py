@@ -5,7 +5,7 @@ A kept protection is written into the stored spec, so that a rollback reproduces
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from pydantic.alias_generators import to_camel
 
@@ -30,6 +30,28 @@ _NEW_TENANT_LIMITS = {
     "priority_classes": ("pod priorities", "a list such as [batch]"),
     "volume_sizes": ("the data in each local volume", "`enforced`"),
 }
+_SECURITY_LOSSES: tuple[tuple[Callable[[SecuritySettings], object], str], ...] = (
+    (
+        lambda settings: settings.encrypts_secrets,
+        "Fairlead stops encrypting Secrets at rest (`security.secretsEncryption`).",
+    ),
+    (lambda settings: settings.audit, "The API server stops writing an audit log (`security.audit`)."),
+    (
+        lambda settings: settings.restricts_anonymous,
+        "Fairlead stops limiting anonymous access to the health endpoints (`security.anonymousAccess`).",
+    ),
+    (
+        lambda settings: settings.max_token_hours,
+        "Fairlead stops limiting the lifetime of service account tokens (`security.maxTokenLifetime`).",
+    ),
+    (
+        lambda settings: settings.has_modern_ciphers,
+        "The components accept older TLS cipher suites (`security.modernCiphers`).",
+    ),
+    (lambda settings: settings.runs_etcd_as_non_root, "etcd runs as root (`security.nonRootEtcd`)."),
+    (lambda settings: settings.is_cis, "The CIS profile is removed, including its pod firewall (`security.profile`)."),
+)
+"""The security settings that can be turned off, each with the message for a plan that does so."""
 
 
 def keep_protections(spec: ClusterSpec, newest: Cluster) -> tuple[ClusterSpec, list[str]]:
@@ -158,20 +180,9 @@ def _list_tenant_gaps(cluster: Cluster) -> Iterator[str]:
 
 
 def _list_security_losses(old: SecuritySettings, new: SecuritySettings) -> Iterator[str]:
-    if old.encrypts_secrets and not new.encrypts_secrets:
-        yield "Fairlead stops encrypting Secrets at rest (`security.secretsEncryption`)."
-    if old.audit and not new.audit:
-        yield "The API server stops writing an audit log (`security.audit`)."
-    if old.restricts_anonymous and not new.restricts_anonymous:
-        yield "Fairlead stops limiting anonymous access to the health endpoints (`security.anonymousAccess`)."
-    if old.max_token_hours and not new.max_token_hours:
-        yield "Fairlead stops limiting the lifetime of service account tokens (`security.maxTokenLifetime`)."
-    if old.has_modern_ciphers and not new.has_modern_ciphers:
-        yield "The components accept older TLS cipher suites (`security.modernCiphers`)."
-    if old.runs_etcd_as_non_root and not new.runs_etcd_as_non_root:
-        yield "etcd runs as root (`security.nonRootEtcd`)."
-    if old.is_cis and not new.is_cis:
-        yield "The CIS profile is removed, including its pod firewall (`security.profile`)."
+    for get_setting, message in _SECURITY_LOSSES:
+        if get_setting(old) and not get_setting(new):
+            yield message
     before = _get_enforced_level(old)
     if _POD_SECURITY_LEVELS.index(_get_enforced_level(new)) < _POD_SECURITY_LEVELS.index(before):
         yield f"Fairlead stops enforcing the Pod Security level {before} by default (`security.podSecurity`)."

@@ -149,27 +149,30 @@ def _describe_shortage(shortage: _Shortage, node: str) -> str:
 
 def _describe_contents(shortage: _Shortage) -> Iterator[str]:
     """Yield sentences about the volumes on a full disk."""
-    volumes = shortage.filesystem.volumes
-    if not volumes:
+    if not shortage.filesystem.volumes:
         return
     by_volumes, used = _measure_share(shortage.filesystem, shortage.is_inodes)
     if shortage.is_inodes:
         yield f"Volumes have {by_volumes:,} of the {used:,} files on the disk."
     else:
         yield f"Volumes use {_format_bytes(by_volumes)} of the {_format_bytes(used)} in use."
-    if not _has_major_volumes(shortage):
-        return
+    if _has_major_volumes(shortage):
+        for title, volumes in _group_volumes(shortage).items():
+            if volumes:
+                yield f"{title}: {_format_volumes(volumes, shortage.is_inodes)}."
+
+
+def _group_volumes(shortage: _Shortage) -> dict[str, list[VolumeUsage]]:
+    """Return the lists of volumes to show for a full disk, by title. A volume can be in two lists."""
+    volumes = shortage.filesystem.volumes
     if shortage.is_inodes:
         volumes = sorted(volumes, key=lambda item: -item.directory.files)
-    lists = {
+    return {
         "Largest": [item for item in volumes if item.state in (UsageState.BOUND, UsageState.UNKNOWN)],
         "Over capacity": [item for item in volumes if item.is_over_capacity and not shortage.is_inodes],
         "Released": [item for item in volumes if item.state is UsageState.RELEASED],
         "Copies from backups, restores and moves": [item for item in volumes if item.state is UsageState.COPY],
     }
-    for title, items in lists.items():
-        if items:
-            yield f"{title}: {_format_volumes(items, shortage.is_inodes)}."
 
 
 def _list_remedies(shortage: _Shortage) -> Iterator[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.phased_operation import PhasedOperation
@@ -10,7 +10,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired import connectivity_checks
 from fairlead_controller.plan.observations import get_task_status
 from fairlead_controller.plan.operations.restore.restore_members import list_survivors
-from fairlead_controller.plan.status.connectivity_results import find_failed_checks
+from fairlead_controller.plan.status.connectivity_results import FailedCheck, find_failed_checks
 from fairlead_controller.plan.status.pod_startup import find_startup_blockers
 from fairlead_wire.protocol.assignment import ObservationReason
 from fairlead_wire.protocol.slowness import extend_timeout
@@ -36,29 +36,34 @@ def find_restore_problem(state: ClusterState, phased: PhasedOperation, is_late: 
         node_id: [item for item in failures if item.check.name in _CHECKS]
         for node_id, failures in find_failed_checks(state).items()
     }
-
-    def list_problems(node_id: str) -> Iterator[str]:
-        name = state.fleet.get_node(node_id).name
-        for task in state.assignments[node_id].tasks:
-            status = get_task_status(state.get_observations(node_id), task)
-            if (
-                task.component in _COMPONENTS
-                and not status.is_settled
-                and status.reason is not ObservationReason.ROLLED_BACK
-            ):
-                yield f"{task.component} on {name} is not healthy ({status.summary})"
-        for item in failed.get(node_id, ()):
-            yield f"pods on {name} cannot reach {connectivity_checks.describe_target(item.check.name)}"
-
     members = [
-        next(list_problems(node.id), "") for node in list_survivors(state) if node.id in phased.restore.member_ids
+        next(_list_node_problems(state, node.id, failed.get(node.id, ())), "")
+        for node in list_survivors(state)
+        if node.id in phased.restore.member_ids
     ]
     if all(members):
         return next(iter(members), "no control plane node is reachable")
-    others = (
-        next(list_problems(id))
-        for id, items in failed.items()
-        if not is_late and any(item.is_confirmed for item in items)
-    )
     blockers = (item.reason for item in find_startup_blockers(state) if not item.nodes)
-    return next(blockers, "").rstrip(".") or next(others, "")
+    if blocker := next(blockers, "").rstrip("."):
+        return blocker
+    return "" if is_late else _find_confirmed_problem(state, failed)
+
+
+def _find_confirmed_problem(state: ClusterState, failed: Mapping[str, Sequence[FailedCheck]]) -> str:
+    """Return the first problem of the first node that has a confirmed failure, or an empty string."""
+    for node_id, failures in failed.items():
+        if any(item.is_confirmed for item in failures):
+            return next(_list_node_problems(state, node_id, failures))
+    return ""
+
+
+def _list_node_problems(state: ClusterState, node_id: str, failures: Sequence[FailedCheck]) -> Iterator[str]:
+    """Yield a message for each unhealthy component of a node, and then for each of its failed checks."""
+    name = state.fleet.get_node(node_id).name
+    for task in state.assignments[node_id].tasks:
+        status = get_task_status(state.get_observations(node_id), task)
+        is_unhealthy = not status.is_settled and status.reason is not ObservationReason.ROLLED_BACK
+        if task.component in _COMPONENTS and is_unhealthy:
+            yield f"{task.component} on {name} is not healthy ({status.summary})"
+    for item in failures:
+        yield f"pods on {name} cannot reach {connectivity_checks.describe_target(item.check.name)}"

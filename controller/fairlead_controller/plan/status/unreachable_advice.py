@@ -25,19 +25,13 @@ def advise_on_unreachable(
     A node that a restored database does not recognize is probably healthy, so it must not be replaced. `snapshots` are
     the cluster's available snapshots, newest first.
     """
-    claims = state.fleet.list_claims(state.cluster.name)
-    control_plane = {claim.node_id for claim in claims if claim.role is NodeRole.CONTROL_PLANE}
+    control_plane = _list_control_plane_ids(state)
     is_control_plane_lost = bool(control_plane) and control_plane <= {node.id for node in unreachable}
     restore_advice = ""
     if is_control_plane_lost:
         restore_advice = _advise_on_restore(state.cluster.name, find_newest_usable(snapshots))
 
-    recoveries = {node.recovery for node in unreachable}
-    # After the confirmation, a node from the backup is an ordinary unreachable node, unless its whole control plane is
-    # missing too. Then the agents may not have found the restored controller.
-    may_reconnect = NodeRecovery.UNSEEN in recoveries and (state.fleet.unconfirmed or is_control_plane_lost)
-    is_unverified = NodeRecovery.UNKNOWN in recoveries or may_reconnect
-    if is_unverified and not is_running(state.cluster):
+    if _has_unverified_node(state, unreachable, is_control_plane_lost) and not is_running(state.cluster):
         return f"{AFTER_RESTORE_ADVICE} {restore_advice}".rstrip()
     names = [node.name for node in unreachable if node.id in control_plane and not node.leaves]
     if not names or state.cluster.phase is ClusterPhase.DELETING:
@@ -47,6 +41,20 @@ def advise_on_unreachable(
     if is_control_plane_lost:
         return restore_advice
     return _advise_on_replacement(state, names)
+
+
+def _list_control_plane_ids(state: ClusterState) -> set[str]:
+    claims = state.fleet.list_claims(state.cluster.name)
+    return {claim.node_id for claim in claims if claim.role is NodeRole.CONTROL_PLANE}
+
+
+def _has_unverified_node(state: ClusterState, unreachable: Sequence[Node], is_control_plane_lost: bool) -> bool:
+    """Return whether a node may be unreachable only because the controller's database was restored."""
+    recoveries = {node.recovery for node in unreachable}
+    # After the confirmation, a node from the backup is an ordinary unreachable node, unless its whole control plane is
+    # missing too. Then the agents may not have found the restored controller.
+    may_reconnect = NodeRecovery.UNSEEN in recoveries and (state.fleet.unconfirmed or is_control_plane_lost)
+    return NodeRecovery.UNKNOWN in recoveries or may_reconnect
 
 
 def _advise_on_replacement(state: ClusterState, names: Sequence[str]) -> str:

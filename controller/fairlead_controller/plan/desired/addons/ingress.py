@@ -79,19 +79,35 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     """Yield the Kubernetes objects of the ingress add-on."""
     settings = cluster.spec.spec.addons.ingress or Ingress()
     edition = cluster.cluster.edition
+    yield build_namespace(NAMESPACE, "privileged" if settings.host_ports else "baseline")  # baseline forbids hostPort
+    if edition >= Edition.STRICTER_ADDONS:
+        yield from ingress_annotations.build_policies()
+    if edition >= Edition.APPLICATION_UPTIME:
+        yield from ingress_annotations.build_protocol_policy()
+    yield from _build_traefik_objects(cluster, settings, len(nodes))
+    ingress_class = build_document(
+        "networking.k8s.io/v1", "IngressClass", TRAEFIK, spec={"controller": "traefik.io/ingress-controller"}
+    )
+    yield add_annotations(ingress_class, {"ingressclass.kubernetes.io/is-default-class": "true"})
+    yield from _build_gateway_objects(cluster)
+    if traefik_config.has_gate(cluster.cluster):
+        yield from _build_probe_routes()
+    if settings.redirects and settings.acme is not None:
+        # The issuer obtains certificates for the hostnames of Ingresses. The ConfigMap has the routes.
+        rules = [{"host": host} for host in sorted(settings.redirects)]
+        yield _build_ingress("redirects", rules)
+
+
+def _build_traefik_objects(cluster: ClusterContext, settings: Ingress, node_count: int) -> Iterator[Document]:
+    """Yield Traefik's ConfigMap, RBAC objects, DaemonSet or Deployment, and Service."""
+    edition = cluster.cluster.edition
     has_gate = traefik_config.has_gate(cluster.cluster)
-    has_load_balancer = addons.LOAD_BALANCER in cluster.addons
     container = {
         "command": traefik_config.build_command(cluster.cluster),
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
         **build_http_probes(PING_PORT, "/ping", "/ping"),
     }
     traefik = Workload(NAMESPACE, TRAEFIK, cluster.get_addon_image(TRAEFIK), container, _POD)
-    yield build_namespace(NAMESPACE, "privileged" if settings.host_ports else "baseline")  # baseline forbids hostPort
-    if edition >= Edition.STRICTER_ADDONS:
-        yield from ingress_annotations.build_policies()
-    if edition >= Edition.APPLICATION_UPTIME:
-        yield from ingress_annotations.build_protocol_policy()
     if has_gate:
         traefik = _add_gate(traefik, cluster.get_addon_image(GATE))
     if config_map := _build_config_map(settings, has_gate):
@@ -113,7 +129,13 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     if settings.host_ports:
         yield _build_daemon_set(traefik, cluster.spec.spec.workers or Workers())
     else:
-        yield traefik.build_deployment(replicas=min(2, len(nodes)))
+        yield traefik.build_deployment(replicas=min(2, node_count))
+    yield _build_service(cluster, settings, traefik)
+
+
+def _build_service(cluster: ClusterContext, settings: Ingress, traefik: Workload) -> Document:
+    """Build Traefik's Service, which has an external IP address if the cluster has the load balancer add-on."""
+    has_load_balancer = addons.LOAD_BALANCER in cluster.addons
     service = {
         # The Local policy preserves client IP addresses.
         **({"type": "LoadBalancer", "externalTrafficPolicy": "Local"} if has_load_balancer else {"type": "ClusterIP"}),
@@ -122,18 +144,8 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
         "ports": [{"name": name, "port": port} for name, port in PORTS.items()],
     }
     fixed_address = {"metallb.io/loadBalancerIPs": join_families(settings.fixed_addresses)} if settings.address else {}
-    yield mark_awaited(add_annotations(build_document("v1", "Service", traefik.full_name, spec=service), fixed_address))
-    ingress_class = build_document(
-        "networking.k8s.io/v1", "IngressClass", TRAEFIK, spec={"controller": "traefik.io/ingress-controller"}
-    )
-    yield add_annotations(ingress_class, {"ingressclass.kubernetes.io/is-default-class": "true"})
-    yield from _build_gateway_objects(cluster)
-    if has_gate:
-        yield from _build_probe_routes()
-    if settings.redirects and settings.acme is not None:
-        # The issuer obtains certificates for the hostnames of Ingresses. The ConfigMap has the routes.
-        rules = [{"host": host} for host in sorted(settings.redirects)]
-        yield _build_ingress("redirects", rules)
+    document = build_document("v1", "Service", traefik.full_name, spec=service)
+    return mark_awaited(add_annotations(document, fixed_address))
 
 
 def _build_family_policy(spec: ClusterConfig, settings: Ingress) -> Document:

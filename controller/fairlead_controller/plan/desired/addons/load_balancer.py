@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 import json
 from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
@@ -188,13 +188,7 @@ def _check_addresses(spec: ClusterConfig) -> Iterator[Problem]:
         return
     if not load_balancer.addresses:
         yield Problem(field_path, f"is required. List {ADDRESS_POOL_ADVICE}")
-    reserved: list[tuple[str, object]] = [
-        *(("spec.network.pods", cidr) for cidr in spec.network.pod_cidrs),
-        *(("spec.network.services", cidr) for cidr in spec.network.service_cidrs),
-        ("spec.controlPlane.address", spec.control_plane.address),
-        *((cidr, cidr) for cidr in _RESERVED_CIDRS),
-    ]
-    taken = [(name, AddressRange.parse(addresses_in_use)) for name, addresses_in_use in reserved if addresses_in_use]
+    taken = _list_reserved_ranges(spec)
     for index, entry in enumerate(load_balancer.addresses):
         try:
             span = AddressRange.parse(entry)
@@ -211,6 +205,17 @@ def _check_addresses(spec: ClusterConfig) -> Iterator[Problem]:
         elif other := next((name for name, addresses_in_use in taken if span.overlaps(addresses_in_use)), ""):
             yield Problem(f"{field_path}.{index}", f"{entry} overlaps {other}. List {ADDRESS_POOL_ADVICE}")
         taken.append((entry, span))
+
+
+def _list_reserved_ranges(spec: ClusterConfig) -> list[tuple[str, AddressRange]]:
+    """Return the ranges that the address pool must not overlap, each with its name for messages."""
+    reserved: list[tuple[str, object]] = [
+        *(("spec.network.pods", cidr) for cidr in spec.network.pod_cidrs),
+        *(("spec.network.services", cidr) for cidr in spec.network.service_cidrs),
+        ("spec.controlPlane.address", spec.control_plane.address),
+        *((cidr, cidr) for cidr in _RESERVED_CIDRS),
+    ]
+    return [(name, AddressRange.parse(addresses_in_use)) for name, addresses_in_use in reserved if addresses_in_use]
 
 
 def _plan_address_check(old: Cluster, new: Cluster) -> Iterator[ImpactCheck]:
@@ -236,34 +241,42 @@ def _find_address_impacts(old: ClusterConfig, new: ClusterConfig, objects: Objec
         name = format_name(service)
         owner = "The ingress controller" if name == _INGRESS else f"Service {name}"
         # Addresses outside the pool were assigned by another load balancer.
-        assigned = [address for address in _list_addresses(service) if any(address in span for span in old_pool)]
-        in_pool = [address for address in assigned if any(address in span for span in new_pool)]
+        assigned = _select_in_pool(_list_addresses(service), old_pool)
+        in_pool = _select_in_pool(assigned, new_pool)
         for address in assigned:
-            if name == _INGRESS and not _has_ingress(new):
-                cause = (
-                    "because the add-on is disabled. All Ingresses and Gateway API routes that it serves stop "
-                    "responding"
+            if cause := _explain_address_loss(new, name, address, in_pool):
+                message = f"{owner} loses its IP address {address} {cause}."
+                yield Impact(ImpactKind.ADDRESS_LOST, f"service/{name}", message, outage=True)
+            elif name != _INGRESS and address in fixed:
+                message = (
+                    f"{owner} already uses {address}, so the ingress controller would get no IP address. Choose "
+                    "another address for spec.addons.ingress.address."
                 )
-            elif name == _INGRESS and fixed and address not in fixed:
-                target = " and ".join(map(str, fixed))
-                cause = f"and moves to {target}. Update the DNS records that point to the old address"
-            elif address not in in_pool:
-                cause = (
-                    "because that address is no longer in loadBalancer.addresses. Add the address back, or update "
-                    "DNS records and clients"
-                )
-                if in_pool:
-                    cause += f". MetalLB reassigns both addresses of the Service, so {in_pool[0]} can also change"
-            else:
-                if name != _INGRESS and address in fixed:
-                    message = (
-                        f"{owner} already uses {address}, so the ingress controller would get no IP address. Choose "
-                        "another address for spec.addons.ingress.address."
-                    )
-                    yield Impact(ImpactKind.ADDRESS_IN_USE, f"service/{name}", message, outage=True)
-                continue
-            message = f"{owner} loses its IP address {address} {cause}."
-            yield Impact(ImpactKind.ADDRESS_LOST, f"service/{name}", message, outage=True)
+                yield Impact(ImpactKind.ADDRESS_IN_USE, f"service/{name}", message, outage=True)
+
+
+def _explain_address_loss(new: ClusterConfig, service: str, address: Address, in_pool: Sequence[Address]) -> str:
+    """Return why a Service loses an IP address, or an empty string. `in_pool` has its addresses in the new pool."""
+    if service == _INGRESS:
+        if not _has_ingress(new):
+            return "because the add-on is disabled. All Ingresses and Gateway API routes that it serves stop responding"
+        fixed = _get_ingress_addresses(new)
+        if fixed and address not in fixed:
+            target = " and ".join(map(str, fixed))
+            return f"and moves to {target}. Update the DNS records that point to the old address"
+    if address in in_pool:
+        return ""
+    cause = (
+        "because that address is no longer in loadBalancer.addresses. Add the address back, or update DNS records and "
+        "clients"
+    )
+    if in_pool:
+        cause += f". MetalLB reassigns both addresses of the Service, so {in_pool[0]} can also change"
+    return cause
+
+
+def _select_in_pool(addresses: Iterable[Address], pool: Sequence[AddressRange]) -> list[Address]:
+    return [address for address in addresses if any(address in span for span in pool)]
 
 
 def _list_addresses(service: Document) -> Iterator[Address]:
