@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
+from typing import TypeVar
 
 from fairlead.agent.v1 import (
     draining_pb2,
@@ -47,6 +48,7 @@ from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.verification import RehearsalRequest
 
 _log = logging.getLogger(__name__)
+T = TypeVar("T")
 Result = session_pb2.InstructionResult
 _APPLICATION_COMMANDS = ("summarize_applications", "list_pod_sockets")
 _REPEATED_COMMANDS = (
@@ -101,40 +103,44 @@ class CommandHandlers:
             "show_assignment": _show_assignment,
             "list_pod_sockets": _list_pod_sockets,
         }
-        if inspector is not None:
-            self._handlers |= _build_inspection_handlers(inspector)
-        if snapshots is not None:
-            self._handlers |= _build_snapshot_handlers(snapshots)
-        if image_fetcher is not None:
-            self._handlers |= _build_image_handlers(image_fetcher)
-        if sync_sources is not None:
-            self._handlers["sync_image_sources"] = partial(_sync_image_sources, sync_sources)
-        if pushed_images is not None:
-            self._handlers["keep_images"] = partial(_keep_images, pushed_images)
-        if upgrades is not None:
-            self._handlers |= _build_upgrade_handlers(upgrades)
-        if volumes is not None:
-            self._handlers["volume"] = partial(_run_volume_command, volumes)
-        if volume_meter is not None:
-            self._handlers["measure_volumes"] = partial(_measure_volumes, volume_meter)
-        if alarm is not None:
-            self._handlers["watch_controller"] = partial(_renew_alarm, alarm)
-        if copies is not None:
-            self._handlers["copy"] = partial(_run_copy_command, copies)
-        if apiserver is not None:
-            self._handlers["delete_returned_nodes"] = partial(_delete_returned_nodes, apiserver)
-            self._handlers["find_workload_images"] = partial(_find_workload_images, apiserver)
-            self._handlers["summarize_applications"] = partial(_summarize_applications, apiserver)
-        if releases is not None:
-            self._handlers["preview_release"] = partial(_preview_release, releases)
-        if drains is not None:
-            self._handlers |= _build_drain_handlers(drains, report_cordons)
-        if rebooter is not None:
-            self._handlers |= _build_reboot_handlers(rebooter)
-        if lister is not None:
-            self._handlers |= _build_listing_handlers(lister)
-        if verifier is not None:
-            self._handlers |= _build_verification_handlers(verifier)
+        self._register(inspector, inspect_host=_inspect_host)
+        self._register(
+            snapshots,
+            create_snapshot=_create_snapshot,
+            list_snapshots=_list_snapshots,
+            delete_snapshot=_delete_snapshot,
+        )
+        self._register(image_fetcher, find_images=_find_images, fetch_image=_fetch_image)
+        self._register(sync_sources, sync_image_sources=_sync_image_sources)
+        self._register(pushed_images, keep_images=_keep_images)
+        self._register(upgrades, upgrade_agent=_upgrade_agent)
+        self._register(volumes, volume=_run_volume_command)
+        self._register(volume_meter, measure_volumes=_measure_volumes)
+        self._register(alarm, watch_controller=_renew_alarm)
+        self._register(copies, copy=_run_copy_command)
+        self._register(
+            apiserver,
+            delete_returned_nodes=_delete_returned_nodes,
+            find_workload_images=_find_workload_images,
+            summarize_applications=_summarize_applications,
+        )
+        self._register(releases, preview_release=_preview_release)
+        self._register(
+            drains, cordon_node=partial(_cordon_node, report_cordons), drain_node=partial(_drain_node, report_cordons)
+        )
+        self._register(rebooter, reboot_host=_reboot_host)
+        self._register(lister, list_objects=_list_objects, list_deprecated_apis=_list_deprecated_apis)
+        self._register(
+            verifier,
+            verify_snapshot=_verify_snapshot,
+            compare_snapshot=_compare_snapshot,
+            rehearse_snapshot=_rehearse_snapshot,
+        )
+
+    def _register(self, dependency: T | None, **handlers: Callable[[T, ControllerCommand], Awaitable[Result]]) -> None:
+        """Add the handlers that use a dependency, if it was provided. Each keyword is a field of `Instruction`."""
+        if dependency is not None:
+            self._handlers |= {kind: partial(handler, dependency) for kind, handler in handlers.items()}
 
     async def execute(self, command: ControllerCommand) -> Result:
         """Run a command and return its result. A failure is returned as a result with an error message."""
@@ -226,139 +232,94 @@ async def _list_pod_sockets(command: ControllerCommand) -> Result:
     return Result(pod_sockets=await application_commands.list_sockets(command.instruction.list_pod_sockets))
 
 
-def _build_inspection_handlers(
-    inspector: InspectionResponder,
-) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handler of the command that inspects the host for preflight checks."""
-
-    async def inspect_host(command: ControllerCommand) -> Result:
-        return Result(inspection=await inspector.build_report(command.instruction.inspect_host))
-
-    return {"inspect_host": inspect_host}
+async def _inspect_host(inspector: InspectionResponder, command: ControllerCommand) -> Result:
+    return Result(inspection=await inspector.build_report(command.instruction.inspect_host))
 
 
-def _build_snapshot_handlers(
-    snapshots: EtcdSnapshots,
-) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handlers of the commands that create, list and delete etcd snapshots."""
-
-    async def create_snapshot(command: ControllerCommand) -> Result:
-        request = command.instruction.create_snapshot
-        return _build_snapshots_result(await snapshots.create(request.name, request.keep, request.keep_all))
-
-    async def list_snapshots(command: ControllerCommand) -> Result:
-        return _build_snapshots_result(*await snapshots.list_all())
-
-    async def delete_snapshot(command: ControllerCommand) -> Result:
-        await snapshots.delete(command.instruction.delete_snapshot.name)
-        return Result()
-
-    return {"create_snapshot": create_snapshot, "list_snapshots": list_snapshots, "delete_snapshot": delete_snapshot}
+async def _create_snapshot(snapshots: EtcdSnapshots, command: ControllerCommand) -> Result:
+    request = command.instruction.create_snapshot
+    return _build_snapshots_result(await snapshots.create(request.name, request.keep, request.keep_all))
 
 
-def _build_verification_handlers(
-    verifier: SnapshotVerifier,
-) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handlers of the commands that test etcd snapshots in temporary containers."""
-
-    async def verify_snapshot(command: ControllerCommand) -> Result:
-        request = command.instruction.verify_snapshot
-        tasks = command.persistent.assignment.tasks
-        report = await verifier.verify(request.name, request.sha256, tasks, request.encryption_config)
-        return Result(verification=to_message(report, verification_pb2.VerificationReport))
-
-    async def compare_snapshot(command: ControllerCommand) -> Result:
-        request = command.instruction.compare_snapshot
-        assignment = command.persistent.assignment
-        preview = None
-        if request.HasField("reconciliation"):
-            settings = from_message(request.reconciliation, Reconciliation)
-            repositories = frozenset(request.image_repositories)
-            preview = PreviewRequest(settings, assignment.objects, request.encryption_config, repositories)
-        comparison = await verifier.compare(request.name, request.sha256, assignment.tasks, preview)
-        return Result(comparison=to_message(comparison, verification_pb2.SnapshotComparison))
-
-    async def rehearse_snapshot(command: ControllerCommand) -> Result:
-        report = await verifier.rehearse(from_message(command.instruction.rehearse_snapshot, RehearsalRequest))
-        return Result(rehearsal=to_message(report, rehearsal_pb2.RehearsalReport))
-
-    return {
-        "verify_snapshot": verify_snapshot,
-        "compare_snapshot": compare_snapshot,
-        "rehearse_snapshot": rehearse_snapshot,
-    }
+async def _list_snapshots(snapshots: EtcdSnapshots, command: ControllerCommand) -> Result:
+    return _build_snapshots_result(*await snapshots.list_all())
 
 
-def _build_image_handlers(
-    image_fetcher: ImageFetcher,
-) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handlers of the commands that find and pull images."""
-
-    async def find_images(command: ControllerCommand) -> Result:
-        present = await image_fetcher.filter_present(command.instruction.find_images.references)
-        return Result(images=images_pb2.FoundImages(references=present))
-
-    async def fetch_image(command: ControllerCommand) -> Result:
-        await image_fetcher.fetch_if_allowed(command.instruction.fetch_image.reference)
-        return Result()
-
-    return {"find_images": find_images, "fetch_image": fetch_image}
+async def _delete_snapshot(snapshots: EtcdSnapshots, command: ControllerCommand) -> Result:
+    await snapshots.delete(command.instruction.delete_snapshot.name)
+    return Result()
 
 
-def _build_upgrade_handlers(upgrades: UpgradeHandler) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handler of the command that replaces the agent."""
-
-    async def upgrade_agent(command: ControllerCommand) -> Result:
-        return Result(agent_upgrade=await upgrades.handle(command.instruction.upgrade_agent))
-
-    return {"upgrade_agent": upgrade_agent}
+async def _verify_snapshot(verifier: SnapshotVerifier, command: ControllerCommand) -> Result:
+    request = command.instruction.verify_snapshot
+    tasks = command.persistent.assignment.tasks
+    report = await verifier.verify(request.name, request.sha256, tasks, request.encryption_config)
+    return Result(verification=to_message(report, verification_pb2.VerificationReport))
 
 
-def _build_drain_handlers(
-    drains: NodeDrainer, report_cordons: Callable[[], Awaitable[None]] | None
-) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handlers of the commands that cordon and drain nodes."""
-
-    async def cordon_node(command: ControllerCommand) -> Result:
-        request = command.instruction.cordon_node
-        await drains.cordon(request.node, request.cordoned)
-        if report_cordons is not None:
-            await report_cordons()
-        return Result()
-
-    async def drain_node(command: ControllerCommand) -> Result:
-        remaining = await drains.drain(command.instruction.drain_node.node)
-        if report_cordons is not None:
-            await report_cordons()
-        return Result(
-            pods_left=draining_pb2.PodsLeft(pods=[to_message(pod, draining_pb2.PodLeft) for pod in remaining])
-        )
-
-    return {"cordon_node": cordon_node, "drain_node": drain_node}
+async def _compare_snapshot(verifier: SnapshotVerifier, command: ControllerCommand) -> Result:
+    request = command.instruction.compare_snapshot
+    assignment = command.persistent.assignment
+    preview = None
+    if request.HasField("reconciliation"):
+        settings = from_message(request.reconciliation, Reconciliation)
+        repositories = frozenset(request.image_repositories)
+        preview = PreviewRequest(settings, assignment.objects, request.encryption_config, repositories)
+    comparison = await verifier.compare(request.name, request.sha256, assignment.tasks, preview)
+    return Result(comparison=to_message(comparison, verification_pb2.SnapshotComparison))
 
 
-def _build_reboot_handlers(rebooter: Rebooter) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handler of the command that reboots the server of a free node."""
-
-    async def reboot_host(command: ControllerCommand) -> Result:
-        if command.persistent.assignment.tasks:
-            raise HostFailure("the node has joined a cluster since the request")
-        await rebooter.end_boot(command.instruction.reboot_host.boot_id)
-        return Result()
-
-    return {"reboot_host": reboot_host}
+async def _rehearse_snapshot(verifier: SnapshotVerifier, command: ControllerCommand) -> Result:
+    report = await verifier.rehearse(from_message(command.instruction.rehearse_snapshot, RehearsalRequest))
+    return Result(rehearsal=to_message(report, rehearsal_pb2.RehearsalReport))
 
 
-def _build_listing_handlers(lister: ObjectLister) -> Mapping[str, Callable[[ControllerCommand], Awaitable[Result]]]:
-    """Return the handlers of the commands that list Kubernetes objects and requested deprecated APIs."""
+async def _find_images(image_fetcher: ImageFetcher, command: ControllerCommand) -> Result:
+    present = await image_fetcher.filter_present(command.instruction.find_images.references)
+    return Result(images=images_pb2.FoundImages(references=present))
 
-    async def list_page(command: ControllerCommand) -> Result:
-        return Result(object_page=await lister.list_page(command.instruction.list_objects))
 
-    async def list_deprecated_apis(command: ControllerCommand) -> Result:
-        return Result(deprecated_apis=await lister.list_deprecated_apis())
+async def _fetch_image(image_fetcher: ImageFetcher, command: ControllerCommand) -> Result:
+    await image_fetcher.fetch_if_allowed(command.instruction.fetch_image.reference)
+    return Result()
 
-    return {"list_objects": list_page, "list_deprecated_apis": list_deprecated_apis}
+
+async def _upgrade_agent(upgrades: UpgradeHandler, command: ControllerCommand) -> Result:
+    return Result(agent_upgrade=await upgrades.handle(command.instruction.upgrade_agent))
+
+
+async def _cordon_node(
+    report_cordons: Callable[[], Awaitable[None]] | None, drains: NodeDrainer, command: ControllerCommand
+) -> Result:
+    request = command.instruction.cordon_node
+    await drains.cordon(request.node, request.cordoned)
+    if report_cordons is not None:
+        await report_cordons()
+    return Result()
+
+
+async def _drain_node(
+    report_cordons: Callable[[], Awaitable[None]] | None, drains: NodeDrainer, command: ControllerCommand
+) -> Result:
+    remaining = await drains.drain(command.instruction.drain_node.node)
+    if report_cordons is not None:
+        await report_cordons()
+    return Result(pods_left=draining_pb2.PodsLeft(pods=[to_message(pod, draining_pb2.PodLeft) for pod in remaining]))
+
+
+async def _reboot_host(rebooter: Rebooter, command: ControllerCommand) -> Result:
+    if command.persistent.assignment.tasks:
+        raise HostFailure("the node has joined a cluster since the request")
+    await rebooter.end_boot(command.instruction.reboot_host.boot_id)
+    return Result()
+
+
+async def _list_objects(lister: ObjectLister, command: ControllerCommand) -> Result:
+    return Result(object_page=await lister.list_page(command.instruction.list_objects))
+
+
+async def _list_deprecated_apis(lister: ObjectLister, command: ControllerCommand) -> Result:
+    return Result(deprecated_apis=await lister.list_deprecated_apis())
 
 
 def _build_snapshots_result(*snapshots: Snapshot) -> Result:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from fairlead_agent.runtime.port import ContainerStatus, NoSuchContainer, Runtime, RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest, UserEngine
-from fairlead_agent.upgrade.container_settings import Body
+from fairlead_agent.upgrade.container_settings import Body, find_container_id
 from fairlead_agent.upgrade.record import REPLACEMENT_LABEL
 from fairlead_agent.upgrade.steps import AgentContainer
 
@@ -59,3 +60,8 @@ class AgentContainers:
         with suppress(RuntimeFailure):
             return (await self.runtime.logs(name, LOG_LINES)).strip()[-MAX_LOG_CHARACTERS:]
         return ""
+
+
+def find_own_container_id() -> str:
+    """Return the ID of the container that this process runs in, or "" if there is none."""
+    return find_container_id(Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace"))

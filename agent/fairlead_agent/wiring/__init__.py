@@ -1,0 +1,1 @@
+"""Creates the parts of the agent and connects them. Start reading at `agent.build_agent`."""
