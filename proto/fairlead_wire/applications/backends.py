@@ -80,31 +80,39 @@ class BackendTracer:
         return self.results[key, port]
 
     def _trace_service(self, key: Key, port: int | str) -> Backend:
-        name = f"Service {'/'.join(key)}"
         if (service := self._objects.services.get(key)) is None:
-            fix = f"Create it, or use a Service of that namespace: {format_list(self._service_names[key[0]][:9])}."
-            if namespace := self._service_namespaces.get(key[1]):
-                fix = f"Namespace {namespace} has a Service with that name. Create the route in that namespace."
-            return Backend(Diagnosis("service-missing", (f"{name} does not exist",), fix))
+            return Backend(self._explain_missing_service(key))
         if service.external_name:
-            is_denied = self._request.has_ingress and not self._request.allows_external_names
-            fix = "Set spec.addons.ingress.allowExternalNames to true, and run `fairlead apply`."
-            denied = Diagnosis("external-name-denied", (f"{name} has the type ExternalName, which is disabled",), fix)
-            return Backend(denied if is_denied else None, description=service.external_name)
+            return Backend(self._check_external_name(key), description=service.external_name)
         if not service.selector:
             return Backend(description="endpoints that Fairlead does not check")
+        return self._trace_selector(key, service, port)
+
+    def _explain_missing_service(self, key: Key) -> Diagnosis:
+        fix = f"Create it, or use a Service of that namespace: {format_list(self._service_names[key[0]][:9])}."
+        if namespace := self._service_namespaces.get(key[1]):
+            fix = f"Namespace {namespace} has a Service with that name. Create the route in that namespace."
+        return Diagnosis("service-missing", (f"{_format_service(key)} does not exist",), fix)
+
+    def _check_external_name(self, key: Key) -> Diagnosis | None:
+        if not self._request.has_ingress or self._request.allows_external_names:
+            return None
+        fact = f"{_format_service(key)} has the type ExternalName, which is disabled"
+        fix = "Set spec.addons.ingress.allowExternalNames to true, and run `fairlead apply`."
+        return Diagnosis("external-name-denied", (fact,), fix)
+
+    def _trace_selector(self, key: Key, service: Service, port: int | str) -> Backend:
+        """Follow a Service's port to the pods that its selector matches."""
         pods = self._pods.select(key[0], service.selector)
         ready = sorted((pod for pod in pods if pod.trouble is None), key=lambda pod: (pod.ready_at, pod.key))
         workloads = {pod.workload for pod in pods if pod.workload} | {*self._templates.select(key[0], service.selector)}
         backend = Backend(None, frozenset(pod.key for pod in ready), frozenset(workloads))
         service_port = next((item for item in service.ports if port in (item.name, item.number)), None)
         if service_port is None:
-            ports = format_list(f"{item.number} ({item.name})" if item.name else item.number for item in service.ports)
-            fix = f"Use one of the Service's ports in the route, instead of a container's port: {ports}."
-            return replace(backend, diagnosis=Diagnosis("service-port-missing", (f"{name} has no port {port}",), fix))
+            return replace(backend, diagnosis=_explain_missing_port(key, service, port))
         if not ready:
             return replace(backend, diagnosis=self._explain_no_pods(key, service, pods, workloads))
-        backend = self._trace_port(backend, name, service_port.target, ready)
+        backend = self._trace_port(backend, _format_service(key), service_port.target, ready)
         if service_port.number == HTTPS_PORT or service_port.name.startswith("https"):
             reason = "Traefik connects to it with HTTPS, because of the name or number of the Service's port"
             return replace(backend, description=f"{backend.description}. {reason}")
@@ -113,7 +121,7 @@ class BackendTracer:
     def _explain_no_pods(
         self, key: Key, service: Service, pods: Sequence[Pod], workloads: Iterable[WorkloadKey]
     ) -> Diagnosis:
-        name = f"Service {'/'.join(key)}"
+        name = _format_service(key)
         reports = [self._workloads[workload] for workload in sorted(workloads)]
         causes = [report.diagnosis for report in reports if report.diagnosis.code]
         causes = causes or [diagnose_pod(pod, pod.trouble, self._objects) for pod in pods[:1] if pod.trouble]
@@ -167,3 +175,13 @@ class BackendTracer:
             )
         fix = f"Check the container's command, and run `kubectl -n {pod.key[0]} logs {pod.key[1]}`."
         return replace(problem, facts=(effect, "the application listens on no port"), fix=fix)
+
+
+def _explain_missing_port(key: Key, service: Service, port: int | str) -> Diagnosis:
+    ports = format_list(f"{item.number} ({item.name})" if item.name else item.number for item in service.ports)
+    fix = f"Use one of the Service's ports in the route, instead of a container's port: {ports}."
+    return Diagnosis("service-port-missing", (f"{_format_service(key)} has no port {port}",), fix)
+
+
+def _format_service(key: Key) -> str:
+    return f"Service {'/'.join(key)}"

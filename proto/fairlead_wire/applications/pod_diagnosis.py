@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from math import inf
 
 from fairlead_wire.applications.fields import format_list
@@ -19,6 +20,8 @@ STARTING = "pod-starting"
 PROBE_FAILED = "probe-failed"
 _PROBE_RESULT = re.compile(r"statuscode: \d+|connection refused|deadline exceeded|i/o timeout|timed out|malformed HTTP")
 """The rest of a probe's event can be a command's output, which can have secrets."""
+_MOUNT_EVENTS = ("FailedMount", "FailedAttachVolume")
+_SANDBOX_EVENT = "FailedCreatePodSandBox"
 _SCHEDULING_FIXES = {
     "disk-pressure": "Free disk space on the node. Run `fairlead status` to see which disk is full.",
     "Insufficient": "Lower the pod's resource requests, or add a node.",
@@ -31,64 +34,143 @@ _SCHEDULING_FIXES = {
 }
 
 
+@dataclass(frozen=True)
+class _UnreadyPod:
+    """A pod that is not ready, with the evidence for its diagnosis. `event` is its latest warning, or ""."""
+
+    pod: Pod
+    trouble: PodTrouble
+    event: str
+    objects: ClusterObjects
+
+    @property
+    def name(self) -> str:
+        return f"pod {'/'.join(self.pod.key)}"
+
+    @property
+    def default_fix(self) -> str:
+        return f"Run {self.format_command('describe pod')} for details."
+
+    def format_command(self, verb: str, *options: str) -> str:
+        """Return a kubectl command for the pod, in backticks."""
+        namespace, name = self.pod.key
+        return f"`{' '.join(('kubectl', '-n', namespace, verb, name, *options))}`"
+
+    def build_diagnosis(self, code: str, fix: str, *facts: str, seconds: float = FAILURE_SECONDS) -> Diagnosis:
+        """Return a diagnosis that becomes a failure `seconds` after the trouble began. Empty facts are omitted."""
+        since = self.trouble.since
+        return Diagnosis(code, tuple(filter(None, facts)), fix, since, since + seconds, self.pod.node)
+
+
 def diagnose_pod(pod: Pod, trouble: PodTrouble, objects: ClusterObjects) -> Diagnosis:
     """Return the first reason why a pod is not ready."""
-    name = f"pod {'/'.join(pod.key)}"
     event = objects.events.get(("Pod", *pod.key), "")
-    if trouble.has_sandbox and event.startswith(("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")):
+    if trouble.has_sandbox and event.startswith((*_MOUNT_EVENTS, _SANDBOX_EVENT)):
         event = ""  # A later attempt has succeeded.
-    describe = f"Run `kubectl -n {pod.key[0]} describe pod {pod.key[1]}` for details."
-    failure = Diagnosis(since=trouble.since, due_at=trouble.since + FAILURE_SECONDS, node=pod.node)
-
-    def build(code: str, fix: str, *facts: str) -> Diagnosis:
-        return replace(failure, code=code, facts=tuple(filter(None, facts)), fix=fix)
-
+    unready = _UnreadyPod(pod, trouble, event, objects)
     if not objects.are_nodes_ready.get(pod.node, True):
-        fact = f"{name} is on node {pod.node}, which is not ready"
-        diagnosis = build("node-not-ready", f"Run `fairlead why {pod.node}`.", fact)
-        return replace(diagnosis, since=0.0, due_at=0.0) if trouble.phase is PodPhase.TERMINATING else diagnosis
-    match trouble.phase:
-        case PodPhase.TERMINATING:
-            return replace(build("pod-terminating", describe, f"{name} is being deleted"), since=0.0)
-        case PodPhase.FAILED:
-            fix = "Delete the pod and create it again. A Deployment does that automatically."
-            return build("pod-failed", fix, f"{name} has ended", trouble.message)
-        case PodPhase.GATED:
-            fact = f"{name} waits for the scheduling gate {trouble.message}"
-            return replace(build("pod-gated", describe, fact), due_at=inf)
-        case PodPhase.UNSCHEDULED:
-            problems = (_diagnose_claim(pod.key[0], claim, objects) for claim in trouble.claims)
-            if problem := next(filter(None, problems), None):
-                return build(problem.code, problem.fix, f"{name} cannot be scheduled", *problem.facts)
-            fix = next((fix for text, fix in _SCHEDULING_FIXES.items() if text in trouble.message), describe)
-            diagnosis = build("unschedulable", fix, f"{name} cannot be scheduled", trouble.message)
-            waiting = replace(diagnosis, code=STARTING, facts=(f"{name} waits for a node or a volume",))
-            return diagnosis if trouble.message else replace(waiting, due_at=trouble.since + PROGRESS_SECONDS)
-        case PodPhase.PULL_FAILED:
-            fact = f"{name} cannot pull the image {trouble.image}"
-            return build("image-pull-failed", _suggest_image_fix(trouble), fact, trouble.message)
-        case PodPhase.CONFIG_FAILED:
-            fact = f"{name} cannot create its container {trouble.container}"
-            return build("container-config-invalid", _suggest_config_fix(trouble.message), fact, trouble.message)
-        case PodPhase.CRASHING:
-            code, cause, fix = _explain_crash(pod, trouble, event)
-            diagnosis = build(code, fix, f"container {trouble.container} of {name} keeps restarting", cause)
-            # The Ready condition changes with each restart, so the restarts measure the time.
-            return replace(diagnosis, since=0.0, due_at=0.0 if trouble.restarts >= MIN_CRASHES else failure.due_at)
-        case PodPhase.CREATING | PodPhase.INITIALIZING if event.startswith(("FailedMount", "FailedAttachVolume")):
-            message = event.partition(": ")[2]
-            return build("mount-failed", _suggest_config_fix(message), f"{name} cannot mount a volume", message)
-        case PodPhase.CREATING | PodPhase.INITIALIZING if event.startswith("FailedCreatePodSandBox"):
-            return build("sandbox-failed", describe, f"{name} cannot start", event.partition(": ")[2])
-        case PodPhase.CREATING | PodPhase.INITIALIZING:
-            step = "its init containers" if trouble.phase is PodPhase.INITIALIZING else "its image or its volumes"
-            fix = f"Run `kubectl -n {pod.key[0]} logs {pod.key[1]} --all-containers`, or describe the pod."
-            diagnosis = build(STARTING, fix if trouble.phase is PodPhase.INITIALIZING else describe)
-            return replace(diagnosis, facts=(f"{name} waits for {step}",), due_at=trouble.since + PROGRESS_SECONDS)
-    fact = f"container {trouble.container} of {name} is not ready" if trouble.container else f"{name} is not ready"
-    fix = f"Check the probe's path and port, and run `kubectl -n {pod.key[0]} logs {pod.key[1]}`."
-    diagnosis = build(PROBE_FAILED, fix if trouble.probe else describe, fact, _describe_probe_failure(trouble, event))
-    return replace(diagnosis, due_at=failure.due_at + trouble.allowance)
+        return _diagnose_unready_node(unready)
+    return _DIAGNOSE_BY_PHASE[trouble.phase](unready)
+
+
+def _diagnose_unready_node(unready: _UnreadyPod) -> Diagnosis:
+    node = unready.pod.node
+    fact = f"{unready.name} is on node {node}, which is not ready"
+    diagnosis = unready.build_diagnosis("node-not-ready", f"Run `fairlead why {node}`.", fact)
+    if unready.trouble.phase is PodPhase.TERMINATING:
+        return replace(diagnosis, since=0.0, due_at=0.0)
+    return diagnosis
+
+
+def _diagnose_deletion(unready: _UnreadyPod) -> Diagnosis:
+    diagnosis = unready.build_diagnosis("pod-terminating", unready.default_fix, f"{unready.name} is being deleted")
+    return replace(diagnosis, since=0.0)
+
+
+def _diagnose_ended_pod(unready: _UnreadyPod) -> Diagnosis:
+    fix = "Delete the pod and create it again. A Deployment does that automatically."
+    return unready.build_diagnosis("pod-failed", fix, f"{unready.name} has ended", unready.trouble.message)
+
+
+def _diagnose_gate(unready: _UnreadyPod) -> Diagnosis:
+    fact = f"{unready.name} waits for the scheduling gate {unready.trouble.message}"
+    return unready.build_diagnosis("pod-gated", unready.default_fix, fact, seconds=inf)
+
+
+def _diagnose_scheduling(unready: _UnreadyPod) -> Diagnosis:
+    effect = f"{unready.name} cannot be scheduled"
+    for claim in unready.trouble.claims:
+        if problem := _diagnose_claim(unready.pod.key[0], claim, unready.objects):
+            return unready.build_diagnosis(problem.code, problem.fix, effect, *problem.facts)
+    message = unready.trouble.message
+    if not message:
+        fact = f"{unready.name} waits for a node or a volume"
+        return unready.build_diagnosis(STARTING, unready.default_fix, fact, seconds=PROGRESS_SECONDS)
+    fix = next((fix for text, fix in _SCHEDULING_FIXES.items() if text in message), unready.default_fix)
+    return unready.build_diagnosis("unschedulable", fix, effect, message)
+
+
+def _diagnose_image_pull(unready: _UnreadyPod) -> Diagnosis:
+    trouble = unready.trouble
+    fact = f"{unready.name} cannot pull the image {trouble.image}"
+    return unready.build_diagnosis("image-pull-failed", _suggest_image_fix(trouble), fact, trouble.message)
+
+
+def _diagnose_container_config(unready: _UnreadyPod) -> Diagnosis:
+    message = unready.trouble.message
+    fact = f"{unready.name} cannot create its container {unready.trouble.container}"
+    return unready.build_diagnosis("container-config-invalid", _suggest_config_fix(message), fact, message)
+
+
+def _diagnose_crash(unready: _UnreadyPod) -> Diagnosis:
+    trouble = unready.trouble
+    code, cause, fix = _explain_crash(unready)
+    fact = f"container {trouble.container} of {unready.name} keeps restarting"
+    diagnosis = unready.build_diagnosis(code, fix, fact, cause)
+    # The Ready condition changes with each restart, so the restarts measure the time.
+    return replace(diagnosis, since=0.0, due_at=0.0 if trouble.restarts >= MIN_CRASHES else diagnosis.due_at)
+
+
+def _diagnose_start(unready: _UnreadyPod) -> Diagnosis:
+    name = unready.name
+    message = unready.event.partition(": ")[2]
+    if unready.event.startswith(_MOUNT_EVENTS):
+        fix = _suggest_config_fix(message)
+        return unready.build_diagnosis("mount-failed", fix, f"{name} cannot mount a volume", message)
+    if unready.event.startswith(_SANDBOX_EVENT):
+        return unready.build_diagnosis("sandbox-failed", unready.default_fix, f"{name} cannot start", message)
+    if unready.trouble.phase is PodPhase.INITIALIZING:
+        step = "its init containers"
+        fix = f"Run {unready.format_command('logs', '--all-containers')}, or describe the pod."
+    else:
+        step = "its image or its volumes"
+        fix = unready.default_fix
+    return unready.build_diagnosis(STARTING, fix, f"{name} waits for {step}", seconds=PROGRESS_SECONDS)
+
+
+def _diagnose_readiness(unready: _UnreadyPod) -> Diagnosis:
+    trouble = unready.trouble
+    subject = f"container {trouble.container} of {unready.name}" if trouble.container else unready.name
+    fix = unready.default_fix
+    if trouble.probe:
+        fix = f"Check the probe's path and port, and run {unready.format_command('logs')}."
+    cause = _describe_probe_failure(trouble, unready.event)
+    diagnosis = unready.build_diagnosis(PROBE_FAILED, fix, f"{subject} is not ready", cause)
+    return replace(diagnosis, due_at=diagnosis.due_at + trouble.allowance)
+
+
+_DIAGNOSE_BY_PHASE: Mapping[PodPhase, Callable[[_UnreadyPod], Diagnosis]] = {
+    PodPhase.TERMINATING: _diagnose_deletion,
+    PodPhase.FAILED: _diagnose_ended_pod,
+    PodPhase.GATED: _diagnose_gate,
+    PodPhase.UNSCHEDULED: _diagnose_scheduling,
+    PodPhase.PULL_FAILED: _diagnose_image_pull,
+    PodPhase.CONFIG_FAILED: _diagnose_container_config,
+    PodPhase.CRASHING: _diagnose_crash,
+    PodPhase.CREATING: _diagnose_start,
+    PodPhase.INITIALIZING: _diagnose_start,
+    PodPhase.NOT_READY: _diagnose_readiness,
+}
 
 
 def _describe_probe_failure(trouble: PodTrouble, event: str) -> str:
@@ -97,9 +179,11 @@ def _describe_probe_failure(trouble: PodTrouble, event: str) -> str:
     return f"its probe ({trouble.probe}) fails{detail}" if trouble.probe else ""
 
 
-def _explain_crash(pod: Pod, trouble: PodTrouble, event: str) -> tuple[str, str, str]:
+def _explain_crash(unready: _UnreadyPod) -> tuple[str, str, str]:
     """Return the code, the cause and the fix of a crash loop."""
-    logs = f"`kubectl -n {pod.key[0]} logs {pod.key[1]} -c {trouble.container} --previous`"
+    trouble = unready.trouble
+    event = unready.event
+    logs = unready.format_command("logs", "-c", trouble.container, "--previous")
     if trouble.reason == "OOMKilled":
         limit = f"its memory limit of {trouble.memory_limit}" if trouble.memory_limit else "the node's free memory"
         return "out-of-memory", f"it uses more than {limit}", "Raise the container's memory request and limit."

@@ -127,33 +127,45 @@ def _describe_start_error(termination: Document) -> str:
 
 
 def _read_container(trouble: PodTrouble, status: Document, spec: Document, now: float) -> PodTrouble | None:
-    state = get_map(status, "state")
-    reason = get_field(state, "waiting", "reason")
+    """Return the pod's trouble with the details of one container, or None if that container is ready."""
+    reason = get_field(status, "state", "waiting", "reason")
     trouble = replace(trouble, container=status["name"], image=clean_text(spec.get("image")))
-    if reason in _PULL_FAILURES or reason in _CONFIG_FAILURES:
-        phase = PodPhase.PULL_FAILED if reason in _PULL_FAILURES else PodPhase.CONFIG_FAILED
-        # The cause is at the end of a long chain of wrapped errors.
-        message = str(get_field(state, "waiting", "message") or "")
-        message = _RESOLVE_ERROR.split(message)[-1]
-        return replace(trouble, phase=phase, reason=reason, message=clean_text(message))
+    if reason in _PULL_FAILURES:
+        return replace(trouble, phase=PodPhase.PULL_FAILED, reason=reason, message=_read_waiting_cause(status))
+    if reason in _CONFIG_FAILURES:
+        return replace(trouble, phase=PodPhase.CONFIG_FAILED, reason=reason, message=_read_waiting_cause(status))
     if _is_crashing(status, now):
-        last = state.get("terminated") or get_map(status, "lastState", "terminated")
-        return replace(
-            trouble,
-            phase=PodPhase.CRASHING,
-            reason=last.get("reason", ""),
-            message=_describe_start_error(last),
-            exit_code=last.get("exitCode", 0),
-            restarts=status.get("restartCount", 0) if _was_short(last) else 0,
-            memory_limit=get_field(spec, "resources", "limits", "memory") or "",
-            probe=_describe_probe(spec.get("livenessProbe") or spec.get("startupProbe")),
-        )
+        return _read_crash(trouble, status, spec)
     if status.get("ready"):
         return None
     if reason:
         return replace(trouble, phase=PodPhase.INITIALIZING if reason == "PodInitializing" else PodPhase.CREATING)
+    return _read_failing_probe(trouble, status, spec)
+
+
+def _read_waiting_cause(status: Document) -> str:
+    """Return why a container cannot be created. The cause is at the end of a long chain of wrapped errors."""
+    message = str(get_field(status, "state", "waiting", "message") or "")
+    return clean_text(_RESOLVE_ERROR.split(message)[-1])
+
+
+def _read_crash(trouble: PodTrouble, status: Document, spec: Document) -> PodTrouble:
+    last = get_map(status, "state", "terminated") or get_map(status, "lastState", "terminated")
+    return replace(
+        trouble,
+        phase=PodPhase.CRASHING,
+        reason=last.get("reason", ""),
+        message=_describe_start_error(last),
+        exit_code=last.get("exitCode", 0),
+        restarts=status.get("restartCount", 0) if _was_short(last) else 0,
+        memory_limit=get_field(spec, "resources", "limits", "memory") or "",
+        probe=_describe_probe(spec.get("livenessProbe") or spec.get("startupProbe")),
+    )
+
+
+def _read_failing_probe(trouble: PodTrouble, status: Document, spec: Document) -> PodTrouble:
     probe = spec.get("readinessProbe") if status.get("started", True) else spec.get("startupProbe")
-    started_at = get_time(state, "running", "startedAt")
+    started_at = get_time(status, "state", "running", "startedAt")
     if started_at < trouble.since - MIN_STABLE_SECONDS:  # It has been ready before.
         return replace(trouble, probe=_describe_probe(probe))
     # A restart must not renew the allowance, and a slow image pull must not use it up.

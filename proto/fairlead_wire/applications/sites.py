@@ -68,35 +68,38 @@ class SiteAssessor:
     def assess(self, host: str, with_notes: bool = False) -> AppReport:
         """Return the state of a site, with its first broken link."""
         links = [self._follow(route, rule) for route, rule in self.rules[host]]
-        backends = {link.rule.service: link.backend for link in links}.values()
-        workloads = {key for backend in backends for key in backend.workloads}
         # Traefik prefers the exact name to a wildcard, even if that certificate has expired.
         certificate = next(filter(None, map(self._certificates.get, list_covering_names(host))), None)
         broken = [link.diagnosis for link in links if link.diagnosis]
         tls_problems = (self._check_certificate(link.route, host, certificate) for link in links)
-        problems = [*broken, *filter(None, tls_problems)]
-        diagnosis = min(
-            problems, key=lambda item: (item.due_at > self._now, item.code == SCALED_TO_ZERO), default=Diagnosis()
+        state, diagnosis = self._decide_state(
+            [*broken, *filter(None, tls_problems)], is_served=len(broken) < len(links)
         )
-        is_served = len(broken) < len(links)
-        if not problems or (diagnosis.code == SCALED_TO_ZERO and is_served):
-            state, diagnosis = AppState.UP, Diagnosis()
-        elif diagnosis.due_at <= self._now:
-            state = AppState.DEGRADED if is_served else AppState.DOWN
-        else:
-            state = AppState.STOPPED if diagnosis.code == SCALED_TO_ZERO else AppState.STARTING
+        ready, desired = self._count_pods(links)
+        expires_at = certificate.expires_at if certificate else 0.0
+        notes = tuple(self._list_notes(links, diagnosis)) if with_notes else ()
+        return AppReport(SITE, host, state, ready, desired, diagnosis, expires_at, notes)
+
+    def _decide_state(self, problems: Sequence[Diagnosis], is_served: bool) -> tuple[AppState, Diagnosis]:
+        """Return a site's state, and the problem that explains it. `is_served` is whether any of its rules works."""
+        if not problems:
+            return AppState.UP, Diagnosis()
+        diagnosis = min(problems, key=lambda item: (item.due_at > self._now, item.code == SCALED_TO_ZERO))
+        is_stopped = diagnosis.code == SCALED_TO_ZERO
+        if is_stopped and is_served:
+            return AppState.UP, Diagnosis()
+        if diagnosis.due_at <= self._now:
+            return (AppState.DEGRADED if is_served else AppState.DOWN), diagnosis
+        return (AppState.STOPPED if is_stopped else AppState.STARTING), diagnosis
+
+    def _count_pods(self, links: Sequence[_Link]) -> tuple[int, int]:
+        """Return the numbers of ready and desired pods behind a site's Services."""
+        backends = {link.rule.service: link.backend for link in links}.values()
         pod_sets = [backend.ready_pods for backend in backends]
         ready = len(pod_sets[0] if len(pod_sets) == 1 else frozenset().union(*pod_sets))
-        return AppReport(
-            SITE,
-            host,
-            state,
-            ready,
-            min(sum(self._workloads[key].desired_pods for key in workloads), MAX_INT32) or ready,
-            diagnosis,
-            certificate.expires_at if certificate else 0.0,
-            tuple(self._list_notes(links, diagnosis)) if with_notes else (),
-        )
+        workloads = {key for backend in backends for key in backend.workloads}
+        desired = min(sum(self._workloads[key].desired_pods for key in workloads), MAX_INT32)
+        return ready, desired or ready
 
     def _follow(self, route: Route, rule: Rule) -> _Link:
         backend = self.tracer.trace(rule.service, rule.port)
@@ -125,6 +128,14 @@ class SiteAssessor:
             return Diagnosis("route-rejected", (f"{route} is not accepted", route.rejection), fix)
         if route.kind != "Ingress":
             return None
+        if problem := self._check_ingress_class(route):
+            return problem
+        if self._has_other_controller(route):
+            return None
+        return self._ingress_outage or self._check_traefik_settings(route, rule)
+
+    def _check_ingress_class(self, route: Route) -> Diagnosis | None:
+        """Return why no ingress controller is responsible for an Ingress."""
         classes = self._objects.classes
         if not classes and not self._request.has_ingress and self._request.knows_addons:
             return Diagnosis("no-ingress-controller", (f"no ingress controller serves {route}",), _ENABLE_INGRESS)
@@ -132,10 +143,10 @@ class SiteAssessor:
             fact = f"{route} has the class {route.class_name}, which no ingress controller serves"
             fix = f"Set ingressClassName to {format_list(classes)}." if classes else _ENABLE_INGRESS
             return Diagnosis("ingress-class-unknown", (fact,), fix)
-        if self._has_other_controller(route):
-            return None
-        if self._ingress_outage:
-            return self._ingress_outage
+        return None
+
+    def _check_traefik_settings(self, route: Route, rule: Rule) -> Diagnosis | None:
+        """Return the annotation or the path of an Ingress that does not work with the add-on's Traefik."""
         if not self._request.knows_addons:
             return None
         if unknown := [name for name in route.middlewares if name not in self._request.middlewares]:
@@ -156,57 +167,90 @@ class SiteAssessor:
 
     def _check_certificate(self, route: Route, host: str, served: TlsSecret | None) -> Diagnosis | None:
         """Return the problem of a route's own certificate. The ACME issuer reports on its certificates."""
-        names = [route.tls[name] for name in (*list_covering_names(host), ANY_HOST) if name in route.tls]
-        key = (route.key[0], names[0] if names else "")
-        subject = f"Secret {'/'.join(key)}"
-        create = f"`kubectl -n {key[0]} create secret tls {key[1]} --cert=FILE --key=FILE`"
-        replace_fix = f"Delete the Secret, and run {create}."
-        if route.uses_cert_manager:
-            replace_fix = f"Check that cert-manager is installed, and run `kubectl -n {key[0]} describe certificates`."
+        secret_name = next(
+            (route.tls[name] for name in (*list_covering_names(host), ANY_HOST) if name in route.tls), ""
+        )
         if served:
-            expiry = f"{datetime.fromtimestamp(served.expires_at, UTC):%Y-%m-%d %H:%M} UTC"
-            fix = replace_fix if names else "Renew the certificate. See docs/reference/https.md."
-            if served.expires_at <= self._now:
-                return Diagnosis("certificate-expired", (f"its certificate expired on {expiry}",), fix)
-            notice = min(MAX_EXPIRY_NOTICE_SECONDS, (served.expires_at - served.begins_at) / 5)
-            if names and served.expires_at - notice <= self._now:
-                return Diagnosis("certificate-expiring", (f"its certificate expires on {expiry}",), fix)
-            return None
+            return self._check_expiry(route, secret_name, served)
+        key = (route.key[0], secret_name)
         if key not in self._objects.secrets or host == ANY_HOST:
             return None
-        secret = self._objects.secrets[key]
-        if secret is None:
-            code, cause = "tls-secret-missing", f"{subject}, which {route} names, does not exist"
-            if not route.uses_cert_manager:
-                replace_fix = f"Run {create}."
-            replace_fix += " For an automatic certificate, remove the `tls` section. See docs/reference/https.md."
-        elif secret.error:
-            code, cause = "tls-secret-invalid", f"{subject} {secret.error}"
-        else:
-            code, cause = "certificate-mismatch", f"the certificate in {subject} is for {format_list(secret.names)}"
-        due_at = route.created_at + (PROGRESS_SECONDS if route.uses_cert_manager else FAILURE_SECONDS)
-        return Diagnosis(code, ("its visitors get a certificate error", cause), replace_fix, due_at=due_at)
+        return _explain_unusable_secret(route, secret_name, self._objects.secrets[key])
+
+    def _check_expiry(self, route: Route, secret_name: str, served: TlsSecret) -> Diagnosis | None:
+        """Return a diagnosis if the certificate has expired or expires soon. `secret_name` is the route's, if any."""
+        expiry = f"{datetime.fromtimestamp(served.expires_at, UTC):%Y-%m-%d %H:%M} UTC"
+        fix = "Renew the certificate. See docs/reference/https.md."
+        if secret_name:
+            fix = _suggest_secret_fix(route, secret_name, exists=True)
+        if served.expires_at <= self._now:
+            return Diagnosis("certificate-expired", (f"its certificate expired on {expiry}",), fix)
+        notice = min(MAX_EXPIRY_NOTICE_SECONDS, (served.expires_at - served.begins_at) / 5)
+        if secret_name and served.expires_at - notice <= self._now:
+            return Diagnosis("certificate-expiring", (f"its certificate expires on {expiry}",), fix)
+        return None
 
     def _list_notes(self, links: Sequence[_Link], diagnosis: Diagnosis) -> Iterator[str]:
         """Yield the routes that work, and what else could explain a visitor's error."""
-        for route, rule, backend, _ in [link for link in links if not link.diagnosis][:MAX_LISTED]:
+        working = [link for link in links if not link.diagnosis]
+        for route, rule, backend, _ in working[:MAX_LISTED]:
             yield f"{route} sends {rule.path} through Service {'/'.join(rule.service)} to {backend.description}."
-        if not diagnosis.code and all(link.rule.path != "/" for link in links):
-            yield f"Only these paths have a route, and others return 404: {format_list(x.rule.path for x in links)}."
-            yield "The application gets the whole path, because no prefix is removed."
-        first_by_path: dict[str, _Link] = {}
-        for link in links:
-            first = first_by_path.setdefault(link.rule.path, link)
-            if first.route.key != link.route.key and first.rule.service != link.rule.service:
-                yield f"{first.route} and {link.route} both claim {link.rule.path}, so only one of them gets requests."
-                break
-        if middlewares := [name for link in links for name in link.route.middlewares if not link.diagnosis]:
+        if not diagnosis.code:
+            yield from _describe_unrouted_paths(links)
+        yield from _describe_path_conflict(links)
+        if middlewares := [name for link in working for name in link.route.middlewares]:
             yield f"These middlewares can reject a visitor: {format_list(middlewares)}."
+        yield from self._describe_other_workloads(links, diagnosis)
+
+    def _describe_other_workloads(self, links: Sequence[_Link], diagnosis: Diagnosis) -> Iterator[str]:
+        """Yield a note about the unready workloads in a site's namespaces that its diagnosis does not name."""
         namespaces = {link.rule.service[0] for link in links}
-        failing = (
+        failing = [
             report.title
             for key, report in sorted(self._workloads.items())
             if key.namespace in namespaces and report.diagnosis.workload not in ("", diagnosis.workload)
-        )
-        if (names := format_list(failing)) != "none":
+        ]
+        if failing:
+            names = format_list(failing)
             yield f"These workloads in its namespace are not ready: {names}. Run `fairlead why NAMESPACE/NAME`."
+
+
+def _explain_unusable_secret(route: Route, name: str, secret: TlsSecret | None) -> Diagnosis:
+    """Return why the Secret that a route names provides no certificate for the hostname."""
+    subject = f"Secret {route.key[0]}/{name}"
+    fix = _suggest_secret_fix(route, name, exists=secret is not None)
+    if secret is None:
+        code, cause = "tls-secret-missing", f"{subject}, which {route} names, does not exist"
+        fix += " For an automatic certificate, remove the `tls` section. See docs/reference/https.md."
+    elif secret.error:
+        code, cause = "tls-secret-invalid", f"{subject} {secret.error}"
+    else:
+        code, cause = "certificate-mismatch", f"the certificate in {subject} is for {format_list(secret.names)}"
+    due_at = route.created_at + (PROGRESS_SECONDS if route.uses_cert_manager else FAILURE_SECONDS)
+    return Diagnosis(code, ("its visitors get a certificate error", cause), fix, due_at=due_at)
+
+
+def _suggest_secret_fix(route: Route, name: str, exists: bool) -> str:
+    namespace = route.key[0]
+    if route.uses_cert_manager:
+        return f"Check that cert-manager is installed, and run `kubectl -n {namespace} describe certificates`."
+    create = f"`kubectl -n {namespace} create secret tls {name} --cert=FILE --key=FILE`"
+    return f"Delete the Secret, and run {create}." if exists else f"Run {create}."
+
+
+def _describe_unrouted_paths(links: Sequence[_Link]) -> Iterator[str]:
+    """Yield notes if no rule serves the root path."""
+    paths = [link.rule.path for link in links]
+    if "/" not in paths:
+        yield f"Only these paths have a route, and others return 404: {format_list(paths)}."
+        yield "The application gets the whole path, because no prefix is removed."
+
+
+def _describe_path_conflict(links: Sequence[_Link]) -> Iterator[str]:
+    """Yield a note about the first path that two routes send to different Services."""
+    first_by_path: dict[str, _Link] = {}
+    for link in links:
+        first = first_by_path.setdefault(link.rule.path, link)
+        if first.route.key != link.route.key and first.rule.service != link.rule.service:
+            yield f"{first.route} and {link.route} both claim {link.rule.path}, so only one of them gets requests."
+            return

@@ -33,37 +33,73 @@ def assess_workloads(objects: ClusterObjects, now: float) -> dict[WorkloadKey, A
 
 def _assess_workload(key: WorkloadKey, pods: Sequence[Pod], objects: ClusterObjects, now: float) -> AppReport:
     controller = objects.controllers.get(key)
-    live = sum(not _is_deleted(pod) for pod in pods)
-    # Each operator reports its desired pods differently. Some replace a pod on a lost node only once it is gone.
-    stuck = sum(_is_deleted(pod) and not objects.are_nodes_ready.get(pod.node, True) for pod in pods)
-    desired = controller.replicas if controller else live or stuck
+    desired = controller.replicas if controller else _estimate_desired_pods(pods, objects)
     ready = sum(pod.trouble is None for pod in pods)
     report = AppReport(key.kind, f"{key.namespace}/{key.name}", AppState.UP, ready, desired)
     if not desired:
-        fix = f"Run `kubectl -n {key.namespace} scale {key.kind.lower()} {key.name} --replicas=1`."
-        fix = "Correct its nodeSelector or its tolerations." if key.kind == "DaemonSet" else fix
-        diagnosis = Diagnosis(SCALED_TO_ZERO, (f"{key} is scaled to zero",), fix if controller else "", due_at=inf)
-        return replace(report, state=AppState.STOPPED, diagnosis=diagnosis)
+        return replace(report, state=AppState.STOPPED, diagnosis=_explain_zero_pods(key, controller))
+    pods = _omit_replaced_pods(pods, desired)
+    problems = _adjust_deadlines(_list_problems(key, controller, pods, objects), controller, pods)
+    if not problems and ready >= desired:
+        return report
+    diagnosis = _choose_problem(problems, now) if problems else _explain_missing_pods(key, controller)
+    if diagnosis.due_at > now:
+        state = AppState.STARTING
+    elif ready:
+        state = AppState.DEGRADED
+    else:
+        state = AppState.DOWN
+    return replace(report, state=state, diagnosis=replace(diagnosis, workload=str(key)))
 
-    if live >= desired:  # The pods that are being deleted have been replaced, even those on a lost node.
-        pods = [pod for pod in pods if not _is_deleted(pod)]
+
+def _estimate_desired_pods(pods: Sequence[Pod], objects: ClusterObjects) -> int:
+    """Count the desired pods from the existing ones, because each operator reports that number differently."""
+    live = sum(not _is_deleted(pod) for pod in pods)
+    # Some operators replace a pod on a lost node only once it is gone.
+    stuck = sum(_is_deleted(pod) and not objects.are_nodes_ready.get(pod.node, True) for pod in pods)
+    return live or stuck
+
+
+def _omit_replaced_pods(pods: Sequence[Pod], desired: int) -> Sequence[Pod]:
+    """Omit the pods that are being deleted, even those on a lost node, once all of them have been replaced."""
+    live = [pod for pod in pods if not _is_deleted(pod)]
+    return live if len(live) >= desired else pods
+
+
+def _list_problems(
+    key: WorkloadKey, controller: Controller | None, pods: Sequence[Pod], objects: ClusterObjects
+) -> list[Diagnosis]:
+    """Return why each pod is not ready, and why further pods cannot be created."""
     problems = [diagnose_pod(pod, pod.trouble, objects) for pod in pods if pod.trouble]
     if controller and (failure := _find_creation_failure(key, controller, pods, objects)):
         problems.append(failure)
-    if ready:  # Visitors are served, so a slow start gets as much time as Kubernetes gives it.
-        problems = [_extend_start(problem, controller) for problem in problems]
-    elif controller and controller.unavailable_since:
+    return problems
+
+
+def _adjust_deadlines(problems: list[Diagnosis], controller: Controller | None, pods: Sequence[Pod]) -> list[Diagnosis]:
+    """Extend the deadlines while a pod is ready, and limit them during an outage."""
+    if any(pod.trouble is None for pod in pods):
+        # Visitors are served, so a slow start gets as much time as Kubernetes gives it.
+        return [_extend_start(problem, controller) for problem in problems]
+    if controller and controller.unavailable_since:
         allowance = max((pod.trouble.allowance for pod in pods if pod.trouble), default=0.0)
-        problems = [_limit_start(problem, controller.unavailable_since, allowance) for problem in problems]
-    if not problems and ready >= desired:
-        return report
-    # A pod that is being deleted explains less than its replacement.
-    waiting = _explain_missing_pods(key, controller)
-    diagnosis = min(
-        problems, key=lambda item: (item.due_at > now, _rank(item), item.due_at, item.facts), default=waiting
-    )
-    state = AppState.STARTING if diagnosis.due_at > now else AppState.DEGRADED if ready else AppState.DOWN
-    return replace(report, state=state, diagnosis=replace(diagnosis, workload=str(key)))
+        return [_limit_start(problem, controller.unavailable_since, allowance) for problem in problems]
+    return problems
+
+
+def _choose_problem(problems: Sequence[Diagnosis], now: float) -> Diagnosis:
+    """Prefer a problem that is past its deadline. A pod that is being deleted explains less than its replacement."""
+    return min(problems, key=lambda item: (item.due_at > now, _rank(item), item.due_at, item.facts))
+
+
+def _explain_zero_pods(key: WorkloadKey, controller: Controller | None) -> Diagnosis:
+    if controller is None:
+        fix = ""
+    elif key.kind == "DaemonSet":
+        fix = "Correct its nodeSelector or its tolerations."
+    else:
+        fix = f"Run `kubectl -n {key.namespace} scale {key.kind.lower()} {key.name} --replicas=1`."
+    return Diagnosis(SCALED_TO_ZERO, (f"{key} is scaled to zero",), fix, due_at=inf)
 
 
 def _explain_missing_pods(key: WorkloadKey, controller: Controller | None) -> Diagnosis:
