@@ -48,10 +48,10 @@ ignore it. The default is therefore true only if the policy already allows privi
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import is_within, normalize_path
@@ -285,23 +285,12 @@ def normalize_prefix(prefix: str) -> str:
 
 def _parse_policy(raw: Any, file: Path) -> NodePolicy:
     """Validate the decoded JSON of a policy file and return the policy. Raises `HostFailure`."""
-    valid_keys = {"images", "paths", "privileged", "capabilities", "docker", *BOOLEAN_KEYS}
-    if not isinstance(raw, dict) or not valid_keys.issuperset(raw):
-        raise HostFailure(f"{file} must contain a JSON object with only these keys: {', '.join(sorted(valid_keys))}")
+    if not isinstance(raw, dict) or not raw.keys() <= _KEY_RULES.keys():
+        raise HostFailure(f"{file} must contain a JSON object with only these keys: {', '.join(sorted(_KEY_RULES))}")
+    for key, rule in _KEY_RULES.items():
+        if key in raw and not rule.is_valid(raw[key]):
+            raise HostFailure(f'"{key}" in {file} must {rule.requirement}')
     paths = raw.get("paths", {})
-    if not isinstance(paths, dict) or any(level not in LEVELS for level in paths.values()):
-        raise HostFailure(f'"paths" in {file} must map each path to one of: {", ".join(LEVELS)}')
-    for key in ("images", "privileged"):
-        if not _is_string_list(raw.get(key, [])):
-            raise HostFailure(f'"{key}" in {file} must be a list of strings')
-    capabilities = raw.get("capabilities", {})
-    if not isinstance(capabilities, dict) or not all(_is_string_list(names) for names in capabilities.values()):
-        raise HostFailure(f'"capabilities" in {file} must map each component to a list of capabilities')
-    if raw.get("docker", "read") not in DOCKER_LEVELS:
-        raise HostFailure(f'"docker" in {file} must be one of: {", ".join(DOCKER_LEVELS)}')
-    for key in BOOLEAN_KEYS:
-        if not isinstance(raw.get(key, True), bool):
-            raise HostFailure(f'"{key}" in {file} must be true or false')
     return NodePolicy(
         images=tuple(raw.get("images", DEFAULT_IMAGES)),
         paths={**DEFAULT_PATHS, **{normalize_path(path): level for path, level in paths.items()}},
@@ -317,3 +306,29 @@ def _parse_policy(raw: Any, file: Path) -> NodePolicy:
 
 def _is_string_list(value: Any) -> bool:
     return isinstance(value, list) and all(isinstance(item, str) and item for item in value)
+
+
+def _is_level_map(value: Any) -> bool:
+    return isinstance(value, dict) and all(level in LEVELS for level in value.values())
+
+
+def _is_capability_map(value: Any) -> bool:
+    return isinstance(value, dict) and all(_is_string_list(names) for names in value.values())
+
+
+class _KeyRule(NamedTuple):
+    """The valid values of a key in the policy file. `requirement` follows "must" in the error."""
+
+    is_valid: Callable[[Any], bool]
+    requirement: str
+
+
+_KEY_RULES = {
+    "paths": _KeyRule(_is_level_map, f"map each path to one of: {', '.join(LEVELS)}"),
+    "images": _KeyRule(_is_string_list, "be a list of strings"),
+    "privileged": _KeyRule(_is_string_list, "be a list of strings"),
+    "capabilities": _KeyRule(_is_capability_map, "map each component to a list of capabilities"),
+    "docker": _KeyRule(lambda value: value in DOCKER_LEVELS, f"be one of: {', '.join(DOCKER_LEVELS)}"),
+    **dict.fromkeys(BOOLEAN_KEYS, _KeyRule(lambda value: isinstance(value, bool), "be true or false")),
+}
+"""The keys of the policy file, in the order in which they are validated."""

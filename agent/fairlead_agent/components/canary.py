@@ -32,30 +32,46 @@ async def check_canary(api: KubernetesApi, path: str, desired: Object) -> ApplyR
     """Return why a DaemonSet must not be applied yet, or None if it can be. Raises `ApiFailure`."""
     if not _has_host_ports(desired) or (live := await api.get(path)) is None:
         return None
-    collection = f"/api/v1/namespaces/{live['metadata']['namespace']}/pods"
-    canary_path = f"{collection}/{_get_canary_name(live)}"
-    canary = await api.get(canary_path)
+    canary = await api.get(_get_canary_path(live))
     if canary is not None and CANARY not in get_annotations(canary):
         return None
     has_new_image = not _list_images(desired) <= _list_images(live)
-    if has_new_image and canary is not None and _has_template(canary, desired) and _is_crashing(canary):
-        return _judge_canary(canary, live)
-    nodes = await _list_serving_nodes(api, live) if has_new_image else []
-    if canary is not None and not _is_current(canary, desired, nodes):
-        await api.delete(canary_path, gracePeriodSeconds=0)  # Its node may be unreachable.
-        canary = None
-    if not nodes:  # The images are unchanged, or there is no working pod to protect.
-        return None
+    if has_new_image:
+        return await _test_new_images(api, live, desired, canary)
     if canary is not None:
+        await _delete_canary(api, live)
+    return None
+
+
+async def _test_new_images(
+    api: KubernetesApi, live: Object, desired: Object, canary: Object | None
+) -> ApplyResult | None:
+    """Return the result of the existing canary if it is still valid. Otherwise, replace the canary."""
+    if canary is not None and _has_template(canary, desired) and _is_crashing(canary):
         return _judge_canary(canary, live)
+    nodes = await _list_serving_nodes(api, live)
+    if canary is not None:
+        if _is_current(canary, desired, nodes):
+            return _judge_canary(canary, live)
+        await _delete_canary(api, live)
+    if not nodes:  # There is no working pod to protect.
+        return None
+    return await _start_canary(api, live, desired, nodes[0])
+
+
+async def _start_canary(api: KubernetesApi, live: Object, desired: Object, node: str) -> ApplyResult | None:
     try:
-        await api.create(collection, _build_canary(live, desired, nodes[0]))
+        await api.create(_get_pod_collection(live), _build_canary(live, desired, node))
     except ApiFailure as failure:
         if not failure.is_temporary:
             return None  # The user's quota or admission policy must not block security patches.
         if failure.status != 409:  # With that status, another agent has just created the canary.
             raise
-    return _judge_canary(await api.read(canary_path), live)
+    return _judge_canary(await api.read(_get_canary_path(live)), live)
+
+
+async def _delete_canary(api: KubernetesApi, live: Object) -> None:
+    await api.delete(_get_canary_path(live), gracePeriodSeconds=0)  # Its node may be unreachable.
 
 
 async def is_mounted_by_ingress(api: KubernetesApi, path: str) -> bool:
@@ -131,6 +147,14 @@ def _has_host_ports(daemon_set: Object) -> bool:
 
 def _get_canary_name(daemon_set: Object) -> str:
     return f"{daemon_set['metadata']['name']}-canary"
+
+
+def _get_canary_path(daemon_set: Object) -> str:
+    return f"{_get_pod_collection(daemon_set)}/{_get_canary_name(daemon_set)}"
+
+
+def _get_pod_collection(daemon_set: Object) -> str:
+    return f"/api/v1/namespaces/{daemon_set['metadata']['namespace']}/pods"
 
 
 def _get_pod_spec(daemon_set: Object) -> Object:

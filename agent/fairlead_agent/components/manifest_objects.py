@@ -70,21 +70,9 @@ class ManifestApplier:
         desired = json.loads(spec.manifest)
         last = self._applied.get(spec.path)
         is_changed = last is None or last.manifest != spec.manifest
-        needs_live = (
-            is_changed
-            or desired["kind"] in ("PersistentVolume", "Job", "Pod")
-            or get_field(desired, "spec", "replicas")
-        )
-        live = await self._api.get(spec.path) if needs_live else None
+        live = await self._api.get(spec.path) if is_changed or _depends_on_live_object(desired) else None
         if live is not None:
-            if is_suspended_by_restore(live):
-                desired = suspend_run(desired)
-            _check_reclaim_policy(live, desired)
-            is_autoscaled = await self._is_autoscaled(live, desired)
-            if is_autoscaled:
-                desired["spec"].pop("replicas", None)
-            _check_scale_down(live, desired)
-            await self._claim_fields(spec.path, live, desired, last, is_autoscaled)
+            desired = await self._prepare_update(spec.path, live, desired, last)
         try:
             result = await self._api.apply(spec.path, to_canonical_json(desired), MANAGER)
         except ApiFailure as error:
@@ -99,6 +87,21 @@ class ManifestApplier:
             raise
         self._applied[spec.path] = _LastApply(spec.manifest, get_owned_fields(result))
         return result
+
+    async def _prepare_update(self, path: str, live: Object, desired: Object, last: _LastApply | None) -> Object:
+        """Check that an update deletes no data, claim its fields, and return the manifest to apply.
+
+        Raises `ApiFailure` or `BlockedError`.
+        """
+        if is_suspended_by_restore(live):
+            desired = suspend_run(desired)
+        _check_reclaim_policy(live, desired)
+        is_autoscaled = await self._is_autoscaled(live, desired)
+        if is_autoscaled:
+            desired["spec"].pop("replicas", None)
+        _check_scale_down(live, desired)
+        await self._claim_fields(path, live, desired, last, is_autoscaled)
+        return desired
 
     async def _claim_fields(
         self, path: str, live: Object, desired: Object, last: _LastApply | None, is_autoscaled: bool
@@ -186,6 +189,11 @@ def suspend_run(manifest: Object) -> dict[str, Any]:
     gates = [*get_list(manifest, "spec", "schedulingGates"), {"name": SUSPENDED_BY_RESTORE}]
     fields: Object = {"schedulingGates": gates} if manifest.get("kind") == "Pod" else {"suspend": True}
     return {**manifest, "metadata": metadata, "spec": {**manifest.get("spec", {}), **fields}}
+
+
+def _depends_on_live_object(desired: Object) -> bool:
+    """Return whether even an unchanged manifest must be compared with the live object before each apply."""
+    return desired["kind"] in ("PersistentVolume", "Job", "Pod") or bool(get_field(desired, "spec", "replicas"))
 
 
 def _check_reclaim_policy(live: Object, desired: Object) -> None:

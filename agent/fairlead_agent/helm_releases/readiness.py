@@ -15,6 +15,7 @@ from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
 
 CLAIM_KIND = "PersistentVolumeClaim"
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+_REPLICATED_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
 _UNREADY_CONDITIONS = (("Ready", "False"), ("Ready", "Unknown"), ("Reconciling", "True"), ("Stalled", "True"))
 
 Object = Mapping[str, Any]
@@ -64,10 +65,15 @@ def explain_unready(live: Object | None) -> str:
     generation = live["metadata"].get("generation")
     if generation is not None and status.get("observedGeneration", generation) != generation:
         return "its controller has not seen the change"
+    if live["kind"] in _REPLICATED_KINDS:
+        return _explain_missing_pods(live["kind"], spec, status)
+    return _explain_status(live["kind"], status)
+
+
+def _explain_status(kind: str, status: Object) -> str:
+    """Return why an object without replicas is not ready, from its phase and its conditions."""
     conditions = [(item.get("type"), item.get("status")) for item in get_list(status, "conditions")]
-    match live["kind"]:
-        case "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet":
-            return _explain_missing_pods(live["kind"], spec, status)
+    match kind:
         case "PersistentVolumeClaim":
             return "" if status.get("phase") == "Bound" else "it is not bound"
         case "Pod":
@@ -75,7 +81,7 @@ def explain_unready(live: Object | None) -> str:
             return "" if is_ready else "its containers are not ready"
         case "Job":
             return "it has failed" if ("Failed", "True") in conditions else ""
-    return next((f"{kind} is {value}" for kind, value in conditions if (kind, value) in _UNREADY_CONDITIONS), "")
+    return next((f"{name} is {value}" for name, value in conditions if (name, value) in _UNREADY_CONDITIONS), "")
 
 
 def _explain_missing_pods(kind: str, spec: Object, status: Object) -> str:

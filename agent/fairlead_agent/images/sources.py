@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Protocol
@@ -187,7 +187,22 @@ class ImageSourcesCache:
 
 def parse_image_sources(message: images_pb2.ImageSources) -> ImageSources:
     """Convert the controller's message, dropping invalid entries so that they never become a path or an image name."""
+    _log_invalid_entries(message)
     holders = tuple(filter(_REGISTRY_PATTERN.fullmatch, message.spares.holders))
+    return ImageSources(
+        registries=tuple(dict.fromkeys(filter(_REGISTRY_PATTERN.fullmatch, message.registries))),
+        images=_parse_images(filter(_is_valid_image, message.images)),
+        accesses={access.registry: _parse_external_registry(access) for access in message.accesses if access.registry},
+        proxy=_parse_proxy(message.proxy) if message.HasField("proxy") else None,
+        spares=tuple(message.spares.references) if message.HasField("spares") else None,
+        recovering=frozenset(message.recovering),
+        unavailable_images=_parse_images(message.unavailable_images),
+        holders=holders,
+        own_seed=message.spares.own_seed if message.spares.own_seed in holders else "",
+    )
+
+
+def _log_invalid_entries(message: images_pb2.ImageSources) -> None:
     invalid_names = [name for name in message.registries if not _REGISTRY_PATTERN.fullmatch(name)]
     invalid_names += [image.reference for image in message.images if not _is_valid_image(image)]
     if invalid_names:
@@ -195,21 +210,11 @@ def parse_image_sources(message: images_pb2.ImageSources) -> ImageSources:
             "ignoring invalid registries or images from the controller: %s",
             ", ".join(repr(name[:80]) for name in invalid_names[:5]),
         )
-    return ImageSources(
-        tuple(dict.fromkeys(name for name in message.registries if _REGISTRY_PATTERN.fullmatch(name))),
-        {
-            normalize_reference(image.reference): _parse_image(image)
-            for image in message.images
-            if _is_valid_image(image)
-        },
-        {access.registry: _parse_external_registry(access) for access in message.accesses if access.registry},
-        _parse_proxy(message.proxy) if message.HasField("proxy") else None,
-        tuple(message.spares.references) if message.HasField("spares") else None,
-        frozenset(message.recovering),
-        {normalize_reference(image.reference): _parse_image(image) for image in message.unavailable_images},
-        holders,
-        message.spares.own_seed if message.spares.own_seed in holders else "",
-    )
+
+
+def _parse_images(images: Iterable[images_pb2.FleetImage]) -> dict[str, FleetImage]:
+    """Return the images by their full references."""
+    return {normalize_reference(image.reference): _parse_image(image) for image in images}
 
 
 def _parse_image(message: images_pb2.FleetImage) -> FleetImage:

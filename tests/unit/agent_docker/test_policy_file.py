@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fairlead_agent.policy import DenyAllPolicy, load_policy
-from fairlead_agent.service import get_docker_permission
+from fairlead_agent.wiring.subsystems import get_docker_permission
 
 
 @pytest.mark.parametrize(
