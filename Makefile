@@ -59,12 +59,13 @@ coverage: $(VENV)/ready   ## Measure the coverage of the fast tests and write bu
 	  --cov-report=term:skip-covered --cov-report=html:build/coverage $(ARGS)
 
 # The ruff cache misses import orders that change when a module is added.
-check: $(VENV)/ready      ## Check style, types, import layers, the wire format and generated files
+check: $(VENV)/ready      ## Check style, types, import layers, complexity, the wire format and generated files
 	ruff check --no-cache .
 	ruff format --check .
 	mypy proto/fairlead_wire proto/fairlead/client controller agent cli deploy/pin_tools docs/examples
 	lint-imports
 	buf lint proto
+	python deploy/check_complexity.py
 	python deploy/check_wire.py
 	python deploy/check_generated.py
 	python deploy/check_constraints.py

@@ -60,7 +60,7 @@ class StatusCheck:
     """One kind of problem. `scope` is the class of facts that `find` takes.
 
     The check is skipped while anything in `unless` applies: the code of an earlier error, `_RESTORING` or `_DELETING`.
-    A concern is notified after `delay` seconds. `plan.notifications` groups related concerns by their `tier`.
+    A concern is notified after `delay` seconds. `notifications.decisions` groups related concerns by their `tier`.
     """
 
     code: str
