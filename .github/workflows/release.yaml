@@ -54,12 +54,12 @@ jobs:
           mkdir -p dist
           for kubernetes in $kubernetes_versions; do
             bundle=dist/fairlead-$version-kubernetes-$kubernetes-amd64.tar.gz
-            sudo --preserve-env=FAIRLEAD_CACHE .venv/bin/fairlead bundle create --kubernetes "$kubernetes" --from upstream --out "$bundle"
+            sudo --preserve-env=FAIRLEAD_CACHE .venv/bin/fairlead images bundle create --kubernetes "$kubernetes" --from upstream --out "$bundle"
             sudo chown "$(id -u):$(id -g)" "$bundle"
-            .venv/bin/fairlead bundle verify "$bundle"
+            .venv/bin/fairlead images bundle verify "$bundle"
           done
           for image in agent controller; do
-            .venv/bin/fairlead bundle load "$bundle" "$image" --to docker-archive:- | gzip -n > "dist/fairlead-$image-$version-amd64.tar.gz"
+            .venv/bin/fairlead images bundle load "$bundle" "$image" --to docker-archive:- | gzip -n > "dist/fairlead-$image-$version-amd64.tar.gz"
           done
       - name: Build the wheel, with the bundles' URLs and checksums
         env:

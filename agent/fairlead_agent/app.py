@@ -47,7 +47,7 @@ def run_updater(
     state: Annotated[str, typer.Option(help="The agent's state directory.")],
     docker: Annotated[str, typer.Option(help="URL of the Docker Engine socket.")],
 ) -> None:
-    """Replace the agent's container, as the agent has recorded for `fairlead agents upgrade`."""
+    """Replace the agent's container, as the agent has recorded for `fairlead fleet agents upgrade`."""
     service.run_updater(state, docker)
 
 

@@ -37,7 +37,7 @@ the default mapping.
 `fleet_images` allows pulling from the fleet's own registries, under the names that `images` allows. Their certificates
 and the fleet's private CAs are then installed in /etc/docker/certs.d, and its HTTP proxy in a drop-in for
 docker.service. Otherwise images come only from the registries in their names, and Fairlead's own images need
-`fairlead bundle load`.
+`fairlead images bundle load`.
 
 `agent_upgrades` allows the controller to replace the agent. The agent enforces this policy, so its replacement can
 ignore it. The default is therefore true only if the policy already allows privileged components and the fleet's images.

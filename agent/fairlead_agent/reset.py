@@ -1,11 +1,11 @@
-"""Removes Kubernetes from a server that no controller manages, like `kubeadm reset`. `fairlead uninstall` runs this.
+"""Removes Kubernetes from a server that no controller manages, like `kubeadm reset`, for `fairlead fleet uninstall`.
 
 The agent must be stopped. Its journal lists each component's footprint, and its ledgers list all other changes, so the
 reset removes what `fairlead node remove` would. It deletes no data directory, and never deletes through a mount.
 With `--check`, it only reads the agent's state. That runs first, so that a refusal leaves the agent running.
 
 The components' containers are stopped first and removed last. After an interruption, they show the next
-`fairlead uninstall` that the reset is unfinished. Every step is safe to repeat.
+`fairlead fleet uninstall` that the reset is unfinished. Every step is safe to repeat.
 """
 
 from __future__ import annotations

@@ -17,10 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from fairlead_agent import logs
-from fairlead_agent.config import (
-    AgentSettings,
-    parse_settings,
-)
+from fairlead_agent.config import AgentSettings, parse_settings
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.overload import OverloadMonitor, run_with_flexible_timeouts
 from fairlead_agent.host.paths import HostPaths, resolve_engine_url

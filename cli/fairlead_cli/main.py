@@ -161,6 +161,9 @@ _UNLISTED_COMMANDS = {
 }
 _LISTED_COMMANDS = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
 COMMANDS = _LISTED_COMMANDS | _UNLISTED_COMMANDS | collect_short_forms(_LISTED_COMMANDS)
+_VISIBLE_SPELLINGS = {"snapshot": "backup snapshot"} | {
+    name: f"{group} {name}" for group, command in _LISTED_COMMANDS.items() for name in command.nested
+}
 _HELP_FOOTER = (
     "Start with `fairlead install web-1 web-2 web-3`, or try `fairlead lab up`.",
     "Other commands: `fairlead version`, `fairlead completion`.",
@@ -312,7 +315,7 @@ def _report_usage_error(error: Any) -> int:
     if type(error).__name__ == "NoArgsIsHelpError":
         typer.echo(error.format_message())
         return 0
-    print_usage_error(format_usage_error(error), context.command_path if context else "fairlead")
+    print_usage_error(format_usage_error(error, _VISIBLE_SPELLINGS), context.command_path if context else "fairlead")
     return 1
 
 

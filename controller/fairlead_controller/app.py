@@ -460,7 +460,8 @@ def take_over(
     """Restore a lost controller from this node's backup.
 
     Refuses while the old controller is serving. Start the controller afterward, and the agents connect to it. Then
-    review `fairlead fleet show` and run `fairlead fleet confirm`. `fairlead controller restore` does all this over SSH.
+    review `fairlead fleet show` and run `fairlead fleet confirm`. `fairlead fleet controller restore` does all this
+    over SSH.
     """
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.umask(0o077)

@@ -15,7 +15,7 @@ x-logging: &logging
 
 x-controller: &controller
   image: fairlead/controller:0.6.0
-  pull_policy: never  # load the image with `fairlead bundle load`
+  pull_policy: never  # load the image with `fairlead images bundle load`
   restart: unless-stopped  # a controller that loses its leadership exits, and must restart as a standby
   logging: *logging
   stop_grace_period: 20s

@@ -18,7 +18,7 @@ receive_source() {
   tar -xzC "$build_dir/source" --no-same-owner
 }
 
-# Arguments: the content of a netrc file or "", any mirror settings as NAME=VALUE, `--`, and options for `bundle create`.
+# Arguments: the content of a netrc file or "", any mirror settings as NAME=VALUE, `--`, and options for `images bundle create`.
 # Only the netrc file has credentials. It exists in memory, and only during the build.
 build_bundle() {
   netrc_content=$1; shift

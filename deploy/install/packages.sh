@@ -1,5 +1,5 @@
 # Installs Docker Engine 23 or newer: the distribution's package if that is new enough, and otherwise Docker's.
-# The script from `fairlead provision` includes these functions, and runs them without `set -e`.
+# The script from `fairlead node provision` includes these functions, and runs them without `set -e`.
 
 install_docker() {
   if command -v apt-get >/dev/null; then install_docker_with_apt; else install_docker_with_dnf; fi

@@ -150,7 +150,7 @@ check_reset() {
   [ "$(wc -c <"$work_dir/reset.zip")" = "$1" ] || fail "the upload was interrupted"
   # Stopping the agent's systemd unit removes its container.
   image=$(inspect_container fairlead-agent '{{.Image}}') || image=$(docker images -q fairlead/agent | head -n 1)
-  [ -n "$image" ] || fail "the image fairlead/agent is missing. Load it from a bundle with \`fairlead bundle load\`"
+  [ -n "$image" ] || fail "the image fairlead/agent is missing. Load it from a bundle with \`fairlead images bundle load\`"
   run_reset_code "$image" --check
 }
 

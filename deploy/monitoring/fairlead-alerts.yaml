@@ -44,7 +44,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Cluster {{ $labels.cluster }} has no available etcd snapshot."
-          description: "Run `fairlead snapshot create {{ $labels.cluster }}` to back up etcd."
+          description: "Run `fairlead backup snapshot create {{ $labels.cluster }}` to back up etcd."
       - alert: FairleadSnapshotOld
         expr: >-
           time() - (fairlead_cluster_snapshot_timestamp_seconds > 0)
@@ -53,7 +53,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The newest etcd snapshot of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} old."
-          description: "Run `fairlead status` to see why, and `fairlead snapshot create {{ $labels.cluster }}` to back up etcd."
+          description: "Run `fairlead status` to see why, and `fairlead backup snapshot create {{ $labels.cluster }}` to back up etcd."
       - alert: FairleadSnapshotUnverified
         expr: >-
           fairlead_cluster_snapshot_verification_failed == 1
@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The newest etcd snapshots of cluster {{ $labels.cluster }} failed verification or cannot be verified."
-          description: "Run `fairlead status` to see the error, and `fairlead snapshot ls {{ $labels.cluster }}` to find a verified snapshot."
+          description: "Run `fairlead status` to see the error, and `fairlead backup snapshot ls {{ $labels.cluster }}` to find a verified snapshot."
       - alert: FairleadSnapshotCopyFailing
         expr: fairlead_cluster_snapshot_failing{step=~"copy-to-.*"} == 1
         for: 30m
@@ -141,14 +141,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.ca }} CA of cluster {{ $labels.cluster }} expires in less than 180 days."
-          description: "Run `fairlead certs rotate {{ $labels.cluster }} --ca {{ $labels.ca }}` to replace the CA."
+          description: "Run `fairlead cluster certs rotate {{ $labels.cluster }} --ca {{ $labels.ca }}` to replace the CA."
       - alert: FairleadClusterCertificateExpiresSoon
         expr: (fairlead_cluster_certificate_expiration_timestamp_seconds > 0) - time() < 30 * 86400
         for: 1h
         labels: {severity: critical}
         annotations:
           summary: "A node certificate from the {{ $labels.ca }} CA of cluster {{ $labels.cluster }} expires in less than 30 days."
-          description: "Run `fairlead certs ls {{ $labels.cluster }}` to find the node, and `fairlead status` to see the fix."
+          description: "Run `fairlead cluster certs ls {{ $labels.cluster }}` to find the node, and `fairlead status` to see the fix."
       - alert: FairleadFleetCAExpiresSoon
         expr: fairlead_fleet_ca_expiry_timestamp_seconds - time() < 180 * 86400
         for: 1h
@@ -183,7 +183,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The Fairlead controller failed over or restarted more than 3 times in 30 minutes."
-          description: "Run `fairlead events --kind leader-changed`, and search the controllers' logs for `lost leadership`."
+          description: "Run `fairlead cluster events --kind leader-changed`, and search the controllers' logs for `lost leadership`."
       - alert: FairleadControllerFails
         expr: increase(fairlead_calls_total{outcome=~"INTERNAL|DATABASE_FAILED"}[15m]) > 0
         for: 1m

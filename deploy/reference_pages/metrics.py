@@ -45,7 +45,8 @@ With `--health-port`, the leader and each standby serve these metrics and their 
 
 ## Alerts
 
-An alert fires once its condition has lasted for the delay. `fairlead files fairlead-alerts.yaml` prints the conditions.
+An alert fires once its condition has lasted for the delay. `fairlead fleet files fairlead-alerts.yaml` prints the
+conditions.
 
 {alerts}
 """

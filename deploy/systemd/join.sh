@@ -1,5 +1,5 @@
 #!/bin/sh
-# Joins this server to a Fairlead fleet. `fairlead provision` inserts the join command from `fairlead token create`.
+# Joins this server to a Fairlead fleet. `fairlead node provision` inserts the join command from `fairlead node token create`.
 # This script contains a join token, so keep it readable only by root.
 # It is safe to run again after an interruption, and deletes itself once the agent is running.
 
@@ -36,7 +36,7 @@ last_reason=
 until join; do
   # The join command exits with 78 (EX_CONFIG) after it reports a problem that waiting cannot fix.
   if [ $? -eq 78 ]; then
-    echo "This server cannot join. Fix the problem above, then run a new command from 'fairlead token create'." >&2
+    echo "This server cannot join. Fix the problem above, then run a new command from 'fairlead node token create'." >&2
     exit 78
   fi
   sleep 10

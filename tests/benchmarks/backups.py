@@ -31,10 +31,10 @@ def measure(repeats: int = REPEATS) -> list[Measurement]:
             cluster.run("snapshot", "confirm", NAME)
             scripts.append(_time_restore(cluster, lambda: _restore_by_script(cluster, snapshot)))
     return [
-        Measurement("`fairlead snapshot create`", "s", 2, creations),
-        Measurement("`fairlead snapshot verify`", "s", 20, checks),
+        Measurement("`fairlead backup snapshot create`", "s", 2, creations),
+        Measurement("`fairlead backup snapshot verify`", "s", 20, checks),
         compare_timings(
-            "`fairlead snapshot restore` until the first write, relative to a script", 1.2, commands, scripts
+            "`fairlead backup snapshot restore` until the first write, relative to a script", 1.2, commands, scripts
         ),
     ]
 

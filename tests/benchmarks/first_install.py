@@ -21,7 +21,7 @@ BUDGET_MINUTES = 7
 
 
 def measure_bundle() -> list[Measurement]:
-    """Measure the file that `fairlead bundle create` writes by default."""
+    """Measure the file that `fairlead images bundle create` writes by default."""
     with tempfile.TemporaryDirectory() as scratch:
         path = Path(scratch, "fairlead.tar.gz")
         run_as_root(product_cli.find_executable("fairlead"), "bundle", "create", "--from", "source", "--out", path)

@@ -59,7 +59,7 @@ class DistributionLab:
         seconds = time_call(lambda: self._fairlead("bundle", "import", str(bundle)))
         size = bundle.stat().st_size / 1e6
         bundle.unlink()
-        return Measurement("`fairlead bundle import`", "s", 0, (seconds,), f"Bundle size: {size:.0f} MB")
+        return Measurement("`fairlead images bundle import`", "s", 0, (seconds,), f"Bundle size: {size:.0f} MB")
 
     def get_archive(self, node: str) -> Path:
         return self.control_plane_archive if node == self.lab.nodes[0] else self.worker_archive

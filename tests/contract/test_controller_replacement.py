@@ -107,7 +107,7 @@ def test_restore_completes_a_rollback_whose_backup_is_damaged(data, image):
     broken = build_image("damaging", f"FROM {image}\nENTRYPOINT {damage}")
     with pytest.raises(StepError, match="before-upgrade-") as raised:
         upgrade_controller(before, broken, print)
-    assert "fairlead controller restore" in raised.value.next_step
+    assert "fairlead fleet controller restore" in raised.value.next_step
     # On a full disk, the updater cannot store the later phases.
     files = UpgradeFiles(data.with_name("work") / "controller-updater")
     files.save(replace(files.load(), phase=Phase.SWITCH))

@@ -327,7 +327,7 @@ async def test_user_pulls_and_builds_use_the_fleet_registry_credentials(bench: U
     try:
         for refused in (await bench.call("PullImage", pull), await bench.call("BuildImage", build, build_context)):
             assert refused.failure is not None
-            assert "`fairlead registry set" in refused.failure.next_step
+            assert "`fairlead images registry set" in refused.failure.next_step
         # The credentials apply from the next call.
         logins[registry.address] = Login("robot", "hunter2-of-the-test")
         await bench.call_successfully("PullImage", pull)

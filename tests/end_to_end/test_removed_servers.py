@@ -119,7 +119,7 @@ def test_running_server_is_removed_cleanly_and_rejoins(servers: LabCluster) -> N
     assert [node["name"] for node in servers.json("node", "ls")] == [f"nodes/{control_plane}"]
     eventually(lambda: locate_pod(servers, "db")[0] == control_plane, "the pod is rescheduled")
 
-    assert "fairlead uninstall" in removed.output
+    assert "fairlead fleet uninstall" in removed.output
     servers.shell(worker, "docker rm -f fairlead-agent && rm -r /var/lib/fairlead/*")
     assert servers.shell(worker, "ls -A /var/lib/fairlead") == ""
     servers.join(worker)

@@ -29,6 +29,13 @@ def iter_strings() -> Iterator[tuple[str, str]]:
     """Yield the file name and text of every string literal."""
     for file, node in list_ast_nodes():
         if isinstance(node, ast.JoinedStr):
-            yield file, "".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in node.values)
+            yield file, "".join(map(_format_part, node.values))
         elif isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield file, re.sub(r"{\w+}|%s", "…", node.value)
+
+
+def _format_part(part: ast.expr) -> str:
+    """Return a part of an f-string. A value named `program` is the CLI's name with its global options."""
+    if isinstance(part, ast.Constant):
+        return str(part.value)
+    return "fairlead" if ast.unparse(part).endswith("program}") else "…"

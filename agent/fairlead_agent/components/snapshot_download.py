@@ -36,8 +36,8 @@ async def download_snapshot(source: SnapshotSource, name: str, sha256: str, targ
         ) from None
     if digest != sha256:
         raise SnapshotDamaged(
-            f"snapshot {name} is damaged: its SHA-256 checksum is {digest}, not {sha256}. Run `fairlead snapshot ls` "
-            "to choose another snapshot"
+            f"snapshot {name} is damaged: its SHA-256 checksum is {digest}, not {sha256}. Run `fairlead backup "
+            "snapshot ls` to choose another snapshot"
         )
 
 

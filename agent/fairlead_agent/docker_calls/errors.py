@@ -14,7 +14,7 @@ _PULL_HINT = (
 )
 _LIST_HINT = "Run `fairlead docker ps --all --node {node}` to list containers."
 _REGISTRY_HINT = "Check the image name, and that the node can reach the registry and has permission to pull from it."
-_LOGIN_HINT = "run `fairlead registry set HOST --username NAME --password-file FILE`."
+_LOGIN_HINT = "run `fairlead images registry set HOST --username NAME --password-file FILE`."
 _ERRORS_BY_MESSAGE: tuple[tuple[str, type[FairleadError], str], ...] = (
     (UNTRUSTED_CA, Refused, f"If the registry uses a private CA, {UNTRUSTED_CA_FIX}."),
     ("no such container", Missing, _LIST_HINT),

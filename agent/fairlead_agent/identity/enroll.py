@@ -88,7 +88,8 @@ class Enroller:
                 if identity is not None:
                     return identity
                 last_warning = _warn_once(
-                    f"Waiting for a join token in {self.store.token_path}. Create one with `fairlead token create`.",
+                    f"Waiting for a join token in {self.store.token_path}. Create one with `fairlead node token "
+                    "create`.",
                     last_warning,
                 )
             await self._wait_for_input_change(attempted_with)

@@ -395,7 +395,7 @@ def describe_failed_pulls(
     if not attempts:
         return (
             f"cannot pull image {reference}: not found in the fleet registry; {upstream_errors}. Add the image with "
-            f"`fairlead bundle import FILE` or `fairlead images push {reference}`"
+            f"`fairlead images bundle import FILE` or `fairlead images push {reference}`"
         )
     fleet_errors = "; ".join(f"fleet registry {attempt.registry}: {attempt.reason}" for attempt in attempts)
     return (
@@ -406,7 +406,7 @@ def describe_failed_pulls(
 
 def _describe_missing_fleet_image(reference: str, attempts: Sequence[FailedPull], sources: ImageSourcesCache) -> str:
     """Return why a build tag or one of Fairlead's own images is not available on this node, and the next step."""
-    bundle = "the bundle on this node with `fairlead bundle load FILE --to ssh://root@SERVER`"
+    bundle = "the bundle on this node with `fairlead images bundle load FILE --to ssh://root@SERVER`"
     if not sources.allowed:
         cause = 'the node policy sets "fleet_images" to false, which disables pulls from the controller\'s registry'
         fix = f"Load {bundle}"
@@ -416,13 +416,13 @@ def _describe_missing_fleet_image(reference: str, attempts: Sequence[FailedPull]
     elif sources.current.registries:
         cause = "not found in the fleet registry"
         fix = (
-            f"Run `fairlead bundle import FILE` with a bundle from `fairlead bundle create --platform {NODE_PLATFORM}`,"
-            " then run `fairlead apply`"
+            "Run `fairlead images bundle import FILE` with a bundle from `fairlead images bundle create --platform "
+            f"{NODE_PLATFORM}`, then run `fairlead apply`"
         )
     else:
         cause = "the controller is unreachable or its registry is not running"
         fix = (
-            "Start the controller and its registry, then run `fairlead bundle import FILE`. Alternatively, load "
+            "Start the controller and its registry, then run `fairlead images bundle import FILE`. Alternatively, load "
             f"{bundle}"
         )
     subject = "Fairlead images" if is_own_image(reference) else "Pinned builds"

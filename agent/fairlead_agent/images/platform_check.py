@@ -16,5 +16,6 @@ async def check_image_platform(runtime: Runtime, reference: str, expected: str =
     if actual and actual != expected:
         raise NoSuchImage(
             f"cannot run image {reference}: the image is for {actual}, but this node is {expected}. Import a bundle "
-            f"from `fairlead bundle create --platform {expected}`, then run `docker rmi {reference}` on this node"
+            f"from `fairlead images bundle create --platform {expected}`, then run `docker rmi {reference}` on this "
+            "node"
         )

@@ -58,7 +58,7 @@ def _detect_former_membership(before: View, after: View) -> Iterator[LogEntry]:
     if after.persistent.removed and not before.persistent.removed:
         message = (
             f"{after.persistent.removed} The agent keeps its components and pods stopped, and deletes no data. "
-            "Reinstall the server, or enroll it again with a token from `fairlead token create`."
+            "Reinstall the server, or enroll it again with a token from `fairlead node token create`."
         )
         yield "removed-node-stopped", message, ""
 

@@ -27,8 +27,8 @@ The status alone is ambiguous: starting a container also returns 404 if its prog
 UNTRUSTED_CA = "certificate signed by unknown authority"
 """Go's error for a registry whose certificate authority (CA) Docker does not trust."""
 UNTRUSTED_CA_FIX = (
-    "run `fairlead registry set HOST --ca-file FILE` to install the CA in /etc/docker/certs.d on all nodes (HOST:PORT "
-    "if the image name has a port)"
+    "run `fairlead images registry set HOST --ca-file FILE` to install the CA in /etc/docker/certs.d on all nodes "
+    "(HOST:PORT if the image name has a port)"
 )
 
 

@@ -374,7 +374,7 @@ def describe_session_error(error: Exception, endpoint: str, was_open: bool) -> s
     if "CERTIFICATE_VERIFY_FAILED" in str(error):
         return (
             f"The server at {endpoint} is not the controller of this agent's fleet: its TLS certificate is not "
-            "trusted. Nothing on this node was changed. If the controller was reinstalled, run `fairlead token "
+            "trusted. Nothing on this node was changed. If the controller was reinstalled, run `fairlead node token "
             "create` and paste the join command on this node. If the node missed a fleet CA rotation, run `fairlead "
             "fleet rejoin NODE` instead."
         )

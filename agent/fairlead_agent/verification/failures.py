@@ -9,7 +9,7 @@ from fairlead_agent.http_client import decode_object, extract_error_message, sho
 from fairlead_agent.runtime.temporary import ProcessState
 from fairlead_agent.verification.tasks import APISERVER
 
-RETRY_ADVICE = "Check the node's load, memory and disk with `fairlead top`, then try again"
+RETRY_ADVICE = "Check the node's load, memory and disk with `fairlead fleet top`, then try again"
 _DATA_EXIT_CODES = (1, 2, 3, 4)
 """The exit codes of etcd and etcdutl for errors and panics. Higher codes are signals, or come from Docker."""
 _NODE_ERRORS = re.compile(

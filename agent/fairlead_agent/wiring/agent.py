@@ -11,13 +11,10 @@ from dataclasses import dataclass
 from functools import partial
 
 from fairlead_agent.components.shutdown_pods import delete_shutdown_pods_forever
-from fairlead_agent.config import (
-    AgentSettings,
-)
+from fairlead_agent.config import AgentSettings
 from fairlead_agent.host import memory_trim
 from fairlead_agent.host.forwarding import ForwardingReconciler
 from fairlead_agent.host.ownership import OwnershipReconciler
-from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.host.priorities import PriorityReconciler
 from fairlead_agent.images.addon_images import keep_addon_images
 from fairlead_agent.loop import AgentLoop
@@ -69,8 +66,7 @@ def list_background_tasks(agent: Agent) -> dict[str, Work]:
     fetcher = subsystems.images.fetcher
     get_state = agent.loop.get_persistent_state
     metrics_repair = ContainerMetricsRepair(subsystems.containerd.docker)
-    paths = HostPaths(agent.shared.config.host_root)
-    forwarding = ForwardingReconciler(paths, get_assignment=lambda: get_state().assignment)
+    forwarding = ForwardingReconciler(agent.shared.paths, get_assignment=lambda: get_state().assignment)
     return {
         "controller connection": partial(agent.connection.run, agent.loop),
         "controller alarm": subsystems.alarm.run,

@@ -12,12 +12,7 @@ from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.probes import has_flannel_lease
 from fairlead_agent.components.restore.former_member import FormerMemberMonitor, query_peer
-from fairlead_agent.config import (
-    API_PROXY_PORT,
-    APISERVER_CA,
-    FLANNEL_CLIENT_CERTIFICATE,
-    KUBELET_CLIENT_CERTIFICATE,
-)
+from fairlead_agent.config import API_PROXY_PORT, APISERVER_CA, FLANNEL_CLIENT_CERTIFICATE, KUBELET_CLIENT_CERTIFICATE
 from fairlead_agent.firewall.boot_firewall import LEAK_GUARD_UNIT, BootFirewall
 from fairlead_agent.firewall.leak_guard import LeakGuard
 from fairlead_agent.firewall.node_firewall import NodeFirewallReconciler

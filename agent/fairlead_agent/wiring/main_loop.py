@@ -13,10 +13,7 @@ from fairlead_agent.components.restore.etcd_data import HostEtcdData
 from fairlead_agent.components.restore.etcdutl import ContainerEtcdutl
 from fairlead_agent.components.restore.objects import RestoredObjects
 from fairlead_agent.components.secret_rewrites.rewriter import ClusterSecretRewriter
-from fairlead_agent.config import (
-    APISERVER_CA,
-    APISERVER_CLIENT_CERTIFICATE,
-)
+from fairlead_agent.config import APISERVER_CA, APISERVER_CLIENT_CERTIFICATE
 from fairlead_agent.helm_releases.reconciler import HelmReleaseReconciler
 from fairlead_agent.host.ownership import OwnershipReconciler
 from fairlead_agent.loop import AgentLoop

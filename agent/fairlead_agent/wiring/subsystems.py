@@ -13,10 +13,7 @@ from fairlead_agent.components.http_calls import HttpCalls
 from fairlead_agent.components.http_pools import Endpoint
 from fairlead_agent.components.managed_objects import ObjectRouter
 from fairlead_agent.components.workload_readiness import WorkloadChecker
-from fairlead_agent.config import (
-    APISERVER_CA,
-    APISERVER_CLIENT_CERTIFICATE,
-)
+from fairlead_agent.config import APISERVER_CA, APISERVER_CLIENT_CERTIFICATE
 from fairlead_agent.data_directories import list_data_directories
 from fairlead_agent.docker_calls.permission import OFF, DockerPermission
 from fairlead_agent.docker_calls.relay_call import DockerCallServer

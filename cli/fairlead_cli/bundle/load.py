@@ -67,7 +67,7 @@ def query_engine_platform(engine: EngineImages) -> str:
 
 
 def add_build_references(document: BundleDocument, entries: Sequence[ImageEntry]) -> list[ImageEntry]:
-    """Return the images with the additional names that clusters run them by after `fairlead bundle import`.
+    """Return the images with the additional names that clusters run them by after `fairlead images bundle import`.
 
     Components use the build tag of their platform's image. Add-ons use the build tag of all platforms together.
     """

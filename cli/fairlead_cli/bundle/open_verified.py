@@ -17,7 +17,8 @@ def open_verified_bundle(path: Path, digest: str, step: StepReporter) -> Bundle:
     """
     if not path.is_file():
         raise Missing(
-            f"Bundle file {path} not found.", "Check the path, or run `fairlead bundle create` to create a bundle."
+            f"Bundle file {path} not found.",
+            "Check the path, or run `fairlead images bundle create` to create a bundle.",
         )
     messages = verify.find_problems(path, step)
     if messages:

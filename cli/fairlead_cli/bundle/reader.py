@@ -174,7 +174,8 @@ def open_bundle(path: Path) -> Bundle:
     """
     if not path.is_file():
         raise Missing(
-            f"Bundle file {path} not found.", "Check the path, or run `fairlead bundle create` to create a bundle."
+            f"Bundle file {path} not found.",
+            "Check the path, or run `fairlead images bundle create` to create a bundle.",
         )
     bundle = Bundle(path)
     try:

@@ -49,7 +49,8 @@ def list_scan_warnings(entries: Sequence[ImageEntry | ProgramEntry], *, is_combi
     if any(entry.sbom is None for entry in entries):
         yield (
             "Warning: this bundle has format version 1, which records neither Alpine and distroless packages nor "
-            "Debian releases. Scanners will miss vulnerabilities. Recreate the bundle with `fairlead bundle create`."
+            "Debian releases. Scanners will miss vulnerabilities. Recreate the bundle with `fairlead images bundle "
+            "create`."
         )
     if is_combined:
         yield from list_distribution_warnings(entries)

@@ -48,7 +48,7 @@ def require_platform(document: BundleDocument, platform: str, owner: str = "") -
         reason = f", the platform of {owner}" if owner else ""
         raise Missing(
             f"The bundle has no images for {platform}{reason}. It contains {' and '.join(document.platforms)}.",
-            f"Create a bundle with `fairlead bundle create --kubernetes {document.release} --platform "
+            f"Create a bundle with `fairlead images bundle create --kubernetes {document.release} --platform "
             f"{get_architecture(platform)} -o FILE`.",
         )
 

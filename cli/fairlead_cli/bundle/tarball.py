@@ -16,7 +16,7 @@ from fairlead_cli.images.archive import EPOCH
 BLOCK_BYTES = tarfile.BLOCKSIZE
 END_OF_ARCHIVE = bytes(2 * BLOCK_BYTES)
 MAX_MEMBERS = 10_000
-ADVICE = "Copy the bundle again, or recreate it with `fairlead bundle create`."
+ADVICE = "Copy the bundle again, or recreate it with `fairlead images bundle create`."
 
 
 @dataclass(frozen=True)

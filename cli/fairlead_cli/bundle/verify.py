@@ -197,7 +197,7 @@ class _ReferenceChecker:
         if self._is_intact and not self._problems and list(self._bundle.members) != expected:
             self._problems.append(
                 "The blobs in the bundle are out of order. The file may have been repacked after `fairlead "
-                "bundle create` wrote it."
+                "images bundle create` wrote it."
             )
 
 

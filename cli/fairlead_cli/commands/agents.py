@@ -1,4 +1,4 @@
-"""`fairlead agents`: upgrades the agents on the fleet's nodes."""
+"""`fairlead fleet agents`: upgrades the agents on the fleet's nodes."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ app = create_group_app("agents", "Upgrade the agents on the fleet's nodes.")
 @app.command(
     "upgrade",
     epilog=format_examples(
-        "fairlead agents upgrade --dry-run",
-        "fairlead agents upgrade --cluster main",
-        "fairlead agents upgrade --image fairlead/agent:0.6.0 --node web-1 --yes",
+        "fairlead fleet agents upgrade --dry-run",
+        "fairlead fleet agents upgrade --cluster main",
+        "fairlead fleet agents upgrade --image fairlead/agent:0.6.0 --node web-1 --yes",
     ),
 )
 def upgrade_agents(
@@ -80,17 +80,19 @@ def upgrade_agents(
     request.request_id = str(uuid.uuid4())
     upgrade = _send_request(context, request)
     if no_wait:
-        hint = f"Run `{get_global_options(context).program} agents status --wait` to follow the upgrade."
+        hint = f"Run `{get_global_options(context).program} fleet agents status --wait` to follow the upgrade."
         print_result(output, to_plain(upgrade), lambda: f"{format_summary(upgrade)}\n{hint}")
     else:
         _wait_and_exit(context, upgrade, output)
 
 
-@app.command("status", epilog=format_examples("fairlead agents status", "fairlead agents status --wait -o json"))
+@app.command(
+    "status", epilog=format_examples("fairlead fleet agents status", "fairlead fleet agents status --wait -o json")
+)
 def show_status(
     context: typer.Context,
     wait: Annotated[
-        bool, typer.Option("--wait", help="Wait until the upgrade finishes, and exit like `agents upgrade`.")
+        bool, typer.Option("--wait", help="Wait until the upgrade finishes, and exit like `fleet agents upgrade`.")
     ] = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
@@ -104,7 +106,7 @@ def show_status(
         print_result(output, to_plain(upgrade), lambda: format_upgrade(upgrade))
 
 
-@app.command("cancel", epilog=format_examples("fairlead agents cancel"))
+@app.command("cancel", epilog=format_examples("fairlead fleet agents cancel"))
 def cancel_upgrade(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
     """Stop the agent upgrade after its current wave.
 
@@ -131,7 +133,7 @@ async def _fetch_upgrade(client: Client) -> agents_pb2.AgentUpgrade:
 def _wait_and_exit(context: typer.Context, started: agents_pb2.AgentUpgrade, output: OutputFormat) -> None:
     """Follow an upgrade until it finishes, print the result, and exit with its code."""
     program = get_global_options(context).program
-    with handle_interrupt(f"{program} agents status --wait", f"{program} agents cancel"):
+    with handle_interrupt(f"{program} fleet agents status --wait", f"{program} fleet agents cancel"):
         upgrade = run_with_client(context, lambda client: _follow(client, started, output is OutputFormat.TABLE))
     print_result(output, to_plain(upgrade), lambda: format_summary(upgrade))
     raise typer.Exit(_get_exit_code(upgrade))
@@ -144,7 +146,9 @@ async def _follow(client: Client, upgrade: agents_pb2.AgentUpgrade, shows_progre
         shown = set(map(format_progress_line, upgrade.nodes))
         latest = await _fetch_upgrade(client)
         if latest.id != upgrade.id:
-            raise Refused("Another agent upgrade has started.", "Run `fairlead agents status` to see its progress.")
+            raise Refused(
+                "Another agent upgrade has started.", "Run `fairlead fleet agents status` to see its progress."
+            )
         upgrade = latest
         for node in upgrade.nodes:
             is_queued = node.state == agents_pb2.NODE_UPGRADE_STATE_PENDING and not node.message
@@ -187,7 +191,9 @@ def format_summary(upgrade: agents_pb2.AgentUpgrade) -> str:
     totals = ", ".join(f"{count} {name}" for name, count in counts.items()) or "no nodes"
     lines = [*_list_details(upgrade), f"Agent upgrade to {upgrade.image}: {state} ({totals})."]
     if upgrade.state == agents_pb2.AGENT_UPGRADE_STATE_FAILED:
-        lines.append("  → Fix the cause, then run `fairlead agents upgrade` again. Upgraded nodes are not repeated.")
+        lines.append(
+            "  → Fix the cause, then run `fairlead fleet agents upgrade` again. Upgraded nodes are not repeated."
+        )
     return "\n".join(lines)
 
 

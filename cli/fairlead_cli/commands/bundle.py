@@ -1,4 +1,4 @@
-"""`fairlead bundle`: creates, verifies, describes, loads and imports files with all images of a release."""
+"""`fairlead images bundle`: creates, verifies, describes, loads and imports files with all images of a release."""
 
 from __future__ import annotations
 
@@ -60,11 +60,11 @@ PlatformFilter = Annotated[
 
 @app.command(
     epilog=format_examples(
-        "fairlead bundle create --out fairlead.tar.gz",
-        "fairlead bundle create --platform amd64,arm64 --out mixed.tar.gz",
-        "fairlead bundle create --refresh --out patched.tar.gz  # with current security updates",
-        "fairlead bundle create --with runc=1.5.4 --only containerd --out runc.tar.gz",
-        "fairlead bundle create --for-lab --out lab.tar.gz  # for `fairlead lab up --bundle`",
+        "fairlead images bundle create --out fairlead.tar.gz",
+        "fairlead images bundle create --platform amd64,arm64 --out mixed.tar.gz",
+        "fairlead images bundle create --refresh --out patched.tar.gz  # with current security updates",
+        "fairlead images bundle create --with runc=1.5.4 --only containerd --out runc.tar.gz",
+        "fairlead images bundle create --for-lab --out lab.tar.gz  # for `fairlead lab up --bundle`",
     )
 )
 def create(
@@ -214,7 +214,10 @@ def _resolve_short_options(values: list[str], out: Path | None, output: OutputFo
 
 
 @app.command(
-    "verify", epilog=format_examples("fairlead bundle verify b.tar", "fairlead bundle verify b.tar --digest sha256:…")
+    "verify",
+    epilog=format_examples(
+        "fairlead images bundle verify b.tar", "fairlead images bundle verify b.tar --digest sha256:…"
+    ),
 )
 def check(file: BundleFile, digest: DigestOption = "", output: OutputOption = OutputFormat.TABLE) -> None:
     """Verify the integrity of a bundle.
@@ -231,10 +234,10 @@ def check(file: BundleFile, digest: DigestOption = "", output: OutputOption = Ou
 
 @app.command(
     epilog=format_examples(
-        "fairlead bundle show b.tar",
-        "fairlead bundle show b.tar --sources",
-        "fairlead bundle show b.tar --parts kubelet",
-        "fairlead bundle show b.tar -o json",
+        "fairlead images bundle show b.tar",
+        "fairlead images bundle show b.tar --sources",
+        "fairlead images bundle show b.tar --parts kubelet",
+        "fairlead images bundle show b.tar -o json",
     )
 )
 def show(
@@ -253,7 +256,7 @@ def show(
     """List the images in a bundle.
 
     Shows digests, sizes, platforms, origins and licenses without reading the image layers. To check the layers, run
-    `fairlead bundle verify`.
+    `fairlead images bundle verify`.
     """
     bundle = open_bundle(file)
     document = bundle.document
@@ -271,9 +274,9 @@ def show(
 
 @app.command(
     epilog=format_examples(
-        "fairlead bundle sbom b.tar > sbom.cdx.json  # all images",
-        "fairlead bundle sbom b.tar kubelet --platform arm64 | grype",
-        "fairlead bundle sbom b.tar --out-dir sboms  # one file for each image, for `trivy sbom`",
+        "fairlead images bundle sbom b.tar > sbom.cdx.json  # all images",
+        "fairlead images bundle sbom b.tar kubelet --platform arm64 | grype",
+        "fairlead images bundle sbom b.tar --out-dir sboms  # one file for each image, for `trivy sbom`",
     )
 )
 def sbom(
@@ -307,9 +310,9 @@ def sbom(
 
 @app.command(
     epilog=format_examples(
-        "fairlead bundle load b.tar  # load into the local Docker Engine",
-        "fairlead bundle load b.tar kubelet etcd --to ssh://root@server",
-        "fairlead bundle load b.tar --to docker-archive:- | ssh root@server docker load",
+        "fairlead images bundle load b.tar  # load into the local Docker Engine",
+        "fairlead images bundle load b.tar kubelet etcd --to ssh://root@server",
+        "fairlead images bundle load b.tar --to docker-archive:- | ssh root@server docker load",
     )
 )
 def load(
@@ -371,8 +374,8 @@ def load(
 @app.command(
     "import",
     epilog=format_examples(
-        "fairlead bundle import b.tar  # make all images available to all nodes",
-        "fairlead bundle import b.tar kubelet etcd --digest sha256:…",
+        "fairlead images bundle import b.tar  # make all images available to all nodes",
+        "fairlead images bundle import b.tar kubelet etcd --digest sha256:…",
     ),
 )
 def import_(

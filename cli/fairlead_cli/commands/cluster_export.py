@@ -45,7 +45,7 @@ def export(
     """
     snapshot = snapshot.removeprefix("snapshots/")
     if snapshot and parse_cluster_name(snapshot) != name:
-        raise Invalid(f"{snapshot} is not a snapshot of cluster {name}.", f"Run `fairlead snapshot ls {name}`.")
+        raise Invalid(f"{snapshot} is not a snapshot of cluster {name}.", f"Run `fairlead backup snapshot ls {name}`.")
     try:
         out.mkdir(mode=0o700)
     except FileExistsError:

@@ -1,4 +1,4 @@
-"""`fairlead cluster rebuild`: combines `fleet confirm`, `snapshot restore` and `node forget` after a total loss."""
+"""`fairlead cluster rebuild`: confirms the fleet, restores a snapshot and forgets the nodes after a total loss."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def rebuild(
     Confirms a restored controller database, forgets the cluster's nodes, and starts an etcd restore that waits for new
     servers. Then run `fairlead node add` and `fairlead volume restore --missing`. New servers can reuse the hostnames.
 
-    If a node has survived, use `fairlead cluster recover` or `fairlead snapshot restore`.
+    If a node has survived, use `fairlead cluster recover` or `fairlead backup snapshot restore`.
     """
     run = OperationRun(context, False, output)
     nodes = _list_lost_nodes(run, name)
@@ -146,13 +146,14 @@ def _choose_snapshot(run: OperationRun, cluster: str, name: str) -> str:
             if is_default and item.create_time.seconds > time.time() + CLOCK_TOLERANCE_SECONDS:
                 raise Refused(
                     f"Snapshot {get_short_name(item.name)} is dated in the future, so it may not be the newest.",
-                    f"Compare the revisions in `{run.program} snapshot ls {cluster}`, and set --snapshot.",
+                    f"Compare the revisions in `{run.program} backup snapshot ls {cluster}`, and set --snapshot.",
                 )
             return str(item.name)
     raise Missing(
         f"Cluster {cluster} has no {f'snapshot {name}' if name else 'suitable snapshot'} on the controller, in S3 "
         "or as a replica on a connected node.",
-        f"Run `{run.program} snapshot ls {cluster}` or `{run.program} snapshot import`, and set --snapshot.",
+        f"Run `{run.program} backup snapshot ls {cluster}` or `{run.program} backup snapshot import`, and set "
+        "--snapshot.",
     )
 
 

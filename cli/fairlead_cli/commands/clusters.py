@@ -183,7 +183,7 @@ def delete(
     summary = (
         f"This will delete cluster {name} from all of its nodes. {scope}.\n"
         "Its etcd snapshots contain Secrets and will be kept. Automatic snapshots expire after 60 days, except for the "
-        f"newest. Run `fairlead snapshot ls {name}` to list them."
+        f"newest. Run `fairlead backup snapshot ls {name}` to list them."
     )
     result = {"cluster": cluster.name, "nodes": list(cluster.nodes), "destroy_data": destroy_data, "operation": None}
     if dry_run:

@@ -1,4 +1,4 @@
-"""`fairlead controller`: runs the commands of `fairlead-controller` on its server over SSH.
+"""`fairlead fleet controller`: runs the commands of `fairlead-controller` on its server over SSH.
 
 The group parses the SSH options, before or after the subcommand. Each subcommand passes its own options to the server.
 """
@@ -133,9 +133,9 @@ def select_server(
 
 @app.command(
     epilog=format_examples(
-        "fairlead controller --host web-2 restore   # after the loss of the controller's server",
-        "fairlead controller --host web-1 restore --from fleet.db",
-        "fairlead controller --host new-1 restore --from fleet.db --key-file seal.key",
+        "fairlead fleet controller --host web-2 restore  # after the loss of the controller's server",
+        "fairlead fleet controller --host web-1 restore --from fleet.db",
+        "fairlead fleet controller --host new-1 restore --from fleet.db --key-file seal.key",
     )
 )
 def restore(
@@ -199,7 +199,7 @@ def restore(
     _run_on_server(context, is_takeover=origin is None)
 
 
-@app.command(epilog=format_examples("fairlead controller --host web-1 backup --out fleet.db"))
+@app.command(epilog=format_examples("fairlead fleet controller --host web-1 backup --out fleet.db"))
 def backup(
     context: typer.Context,
     out: Annotated[
@@ -214,7 +214,8 @@ def backup(
 
 
 @app.command(
-    "admin-cert", epilog=format_examples("fairlead controller --host web-1 admin-cert --name ci --context-file ci.json")
+    "admin-cert",
+    epilog=format_examples("fairlead fleet controller --host web-1 admin-cert --name ci --context-file ci.json"),
 )
 def issue_context(
     context: typer.Context,
@@ -242,7 +243,9 @@ def issue_context(
     _run_on_server(context)
 
 
-@app.command("set-address", epilog=format_examples("fairlead controller --host web-1 set-address fleet.example.com"))
+@app.command(
+    "set-address", epilog=format_examples("fairlead fleet controller --host web-1 set-address fleet.example.com")
+)
 def set_address(
     context: typer.Context,
     address: Annotated[
@@ -261,7 +264,7 @@ def set_address(
     _run_on_server(context)
 
 
-@app.command(epilog=format_examples("fairlead controller --host web-1 version"))
+@app.command(epilog=format_examples("fairlead fleet controller --host web-1 version"))
 def version(context: typer.Context) -> None:
     """Show the version of the installed controller, even if it is stopped."""
     _run_on_server(context)

@@ -1,4 +1,4 @@
-"""`fairlead events`: lists and follows events with their causes."""
+"""`fairlead cluster events`: lists and follows events with their causes."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ app = create_command_app()
 
 @app.command(
     epilog=format_examples(
-        "fairlead events --cluster main --without docker-called",
-        "fairlead events --follow --node web-1",
-        "fairlead events --follow -o json | jq -r .message",
+        "fairlead cluster events --cluster main --without docker-called",
+        "fairlead cluster events --follow --node web-1",
+        "fairlead cluster events --follow -o json | jq -r .message",
     )
 )
 def events(

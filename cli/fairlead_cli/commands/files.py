@@ -1,4 +1,4 @@
-"""`fairlead files`: lists and prints the example and configuration files that ship with Fairlead."""
+"""`fairlead fleet files`: lists and prints the example and configuration files that ship with Fairlead."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ FILES = {
 
 @app.command(
     epilog=format_examples(
-        "fairlead files", "fairlead files fairlead-agent.service > /etc/systemd/system/fairlead-agent.service"
+        "fairlead fleet files",
+        "fairlead fleet files fairlead-agent.service > /etc/systemd/system/fairlead-agent.service",
     )
 )
 def files(
@@ -54,5 +55,5 @@ def files(
         print_result(output, {"name": name, "content": content}, lambda: content.removesuffix("\n"))
     else:
         raise Missing(
-            f"Fairlead does not include a file named {name}.", "Run `fairlead files` to list the included files."
+            f"Fairlead does not include a file named {name}.", "Run `fairlead fleet files` to list the included files."
         )

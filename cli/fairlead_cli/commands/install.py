@@ -261,7 +261,7 @@ def add_nodes(
     """Add servers to a cluster over SSH.
 
     Installs Docker where it is missing, starts the agents, and waits until the nodes are healthy. For servers without
-    SSH, use `fairlead token create`.
+    SSH, use `fairlead node token create`.
     """
     from fairlead_cli.install.access import FleetAccess
     from fairlead_cli.install.nodes import JoinOptions, plan_node_add
@@ -302,10 +302,10 @@ def reconnect_nodes(
 
 @uninstall_app.command(
     epilog=format_examples(
-        "fairlead uninstall web-1 web-2 web-3",
-        "fairlead uninstall web-1 web-2 web-3 --destroy-data",
-        "fairlead uninstall web-3          # after `fairlead node remove` or `fairlead node forget`",
-        "fairlead uninstall web-3 --force  # after the permanent loss of its fleet",
+        "fairlead fleet uninstall web-1 web-2 web-3",
+        "fairlead fleet uninstall web-1 web-2 web-3 --destroy-data",
+        "fairlead fleet uninstall web-3          # after `fairlead node remove` or `fairlead node forget`",
+        "fairlead fleet uninstall web-3 --force  # after the permanent loss of its fleet",
     )
 )
 def uninstall(

@@ -31,7 +31,7 @@ from fairlead_cli.lab.images.image_source import ImageSource
 from fairlead_cli.lab.images.preparation import choose_quick_addons, prepare_images
 from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection
 from fairlead_cli.lab.lock import lock_lab
-from fairlead_cli.lab.names import AddonSet, DockerVersion, ImageOrigin, Lab, PodRuntime, SecurityProfile
+from fairlead_cli.lab.names import AddonSet, DockerVersion, Lab, LabImageOrigin, PodRuntime, SecurityProfile
 from fairlead_cli.lab.preflight.checks import HostCheck
 from fairlead_cli.render.console import colorize, print_out
 from fairlead_cli.render.rich_console import EscapingConsole
@@ -148,7 +148,7 @@ DualStackOption = Annotated[
     ),
 ]
 FromOption = Annotated[
-    ImageOrigin | None,
+    LabImageOrigin | None,
     typer.Option(
         "--from",
         help="Where to get images. `upstream` pulls upstream's images and downloads its released binaries. `source` "
@@ -314,7 +314,11 @@ def create_servers(
     install = shlex.join(("fairlead", "install", *lab.nodes, "--ssh-config", config, "--bundle", "fairlead.tar"))
     commands = map(
         product_cli.format_command_line,
-        (f"fairlead bundle create --kubernetes {release} --out fairlead.tar", install, lab.format_command("down")),
+        (
+            f"fairlead images bundle create --kubernetes {release} --out fairlead.tar",
+            install,
+            lab.format_command("down"),
+        ),
     )
     print_result(output, {"servers": lab.nodes, "ssh_config": config}, lambda: "\n  ".join(("Next:", *commands)))
 
@@ -424,7 +428,8 @@ def resolve_kubernetes_release(kubernetes: str, bundle: BundleImageSource | None
         message = f"The bundle contains Kubernetes {bundle.release}, not {kubernetes}."
         raise Invalid(
             message,
-            f"Create a matching bundle with `fairlead bundle create --for-lab --kubernetes {kubernetes} -o FILE`.",
+            f"Create a matching bundle with `fairlead images bundle create --for-lab --kubernetes {kubernetes} -o "
+            "FILE`.",
         )
     return bundle.release
 
@@ -450,13 +455,13 @@ def open_bundle_source(bundle: Path) -> BundleImageSource:
     return BundleImageSource(verify_with_progress(bundle, ""))
 
 
-def create_default_source(release: str, origin: ImageOrigin) -> ImageSource:
+def create_default_source(release: str, origin: LabImageOrigin) -> ImageSource:
     """Return the local lab's default source of images: the image cache, backed by the newest cached bundle.
 
     The bundle is verified on first use. It is ignored unless `origin` is `AUTO`, because it may have another origin.
     """
     bundle = cached_bundle.find_newest_bundle()
-    if bundle is None or origin is not ImageOrigin.AUTO:
+    if bundle is None or origin is not LabImageOrigin.AUTO:
         return ImageSource(release, origin)
     return cached_bundle.CacheFirstImageSource(lambda: open_bundle_source_quietly(bundle), release=release)
 

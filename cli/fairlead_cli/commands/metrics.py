@@ -1,4 +1,4 @@
-"""`fairlead metrics`: show, token."""
+"""`fairlead fleet metrics`: show, token."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from fairlead_wire.display.formatting import format_local_time, get_short_name
 app = create_group_app("metrics", "Access Prometheus metrics.")
 
 
-@app.command(epilog=format_examples("fairlead metrics show | grep ^fairlead_concerns"))
+@app.command(epilog=format_examples("fairlead fleet metrics show | grep ^fairlead_concerns"))
 def show(context: typer.Context) -> None:
     """Print metrics in the Prometheus text format.
 
@@ -31,7 +31,7 @@ def show(context: typer.Context) -> None:
     )
 
 
-@app.command(epilog=format_examples("(umask 077; fairlead metrics token > fairlead.token)"))
+@app.command(epilog=format_examples("(umask 077; fairlead fleet metrics token > fairlead.token)"))
 def token(
     context: typer.Context,
     ttl: Annotated[str, typer.Option(metavar="TIME", help="Token lifetime in whole days, such as 90d.")] = "365d",

@@ -1,4 +1,4 @@
-"""`fairlead provision`: generates user data that makes servers join the fleet at first boot."""
+"""`fairlead node provision`: generates user data that makes servers join the fleet at first boot."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ app = create_command_app()
 
 @app.command(
     epilog=format_examples(
-        "fairlead provision cloud-init --cluster main --count 12 --out main.yaml",
+        "fairlead node provision cloud-init --cluster main --count 12 --out main.yaml",
         "openstack server create --user-data main.yaml --max 12 …",
-        "fairlead provision ignition --cluster main --label zone=a --out flatcar.json",
-        "fairlead provision script --cluster main | ssh root@SERVER sh",
+        "fairlead node provision ignition --cluster main --label zone=a --out flatcar.json",
+        "fairlead node provision script --cluster main | ssh root@SERVER sh",
     )
 )
 def provision(
@@ -109,7 +109,7 @@ def describe_token_limits(response: nodes_pb2.CreateTokenResponse, now: float) -
     action = "request to join" if response.token.approve else "join"
     return (
         f"{servers} can {action} with the token in this user data until {format_local_time(expiry)} (in "
-        f"{format_duration(to_epoch_seconds(expiry) - now)}). To revoke the token, run `fairlead token revoke "
+        f"{format_duration(to_epoch_seconds(expiry) - now)}). To revoke the token, run `fairlead node token revoke "
         f"{get_short_name(response.token.name)}`."
     )
 

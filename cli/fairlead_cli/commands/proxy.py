@@ -1,4 +1,4 @@
-"""`fairlead proxy`: show, set, unset."""
+"""`fairlead images proxy`: show, set, unset."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.proxy import RESTART_COMMAND
 
-NO_PROXY_MESSAGE = "The fleet has no HTTP proxy. Run `fairlead proxy set --help` to learn how to set one."
+NO_PROXY_MESSAGE = "The fleet has no HTTP proxy. Run `fairlead images proxy set --help` to learn how to set one."
 RESTART_NOTE = (
     "Pods on containerd get the change within a minute.\n"
     "Docker, which pulls all other images, gets the change when it restarts. Fairlead does not restart Docker.\n"
@@ -27,7 +27,7 @@ RESTART_NOTE = (
 app = create_group_app("proxy", "Manage the HTTP proxy for image pulls.")
 
 
-@app.command("show", epilog=format_examples("fairlead proxy show", "fairlead proxy show -o json"))
+@app.command("show", epilog=format_examples("fairlead images proxy show", "fairlead images proxy show -o json"))
 def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
     """Show the fleet's HTTP proxy.
 
@@ -42,9 +42,9 @@ def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> N
 @app.command(
     "set",
     epilog=format_examples(
-        "fairlead proxy set http://proxy.example.com:3128",
-        "fairlead proxy set http://proxy.example.com:3128 --no-proxy .corp.example.com",
-        "fairlead proxy set http://proxy.example.com:3128 --username fleet --password-file secret",
+        "fairlead images proxy set http://proxy.example.com:3128",
+        "fairlead images proxy set http://proxy.example.com:3128 --no-proxy .corp.example.com",
+        "fairlead images proxy set http://proxy.example.com:3128 --username fleet --password-file secret",
     ),
 )
 def set_proxy(
@@ -90,7 +90,7 @@ def set_proxy(
     print_err(RESTART_NOTE)
 
 
-@app.command("unset", epilog=format_examples("fairlead proxy unset"))
+@app.command("unset", epilog=format_examples("fairlead images proxy unset"))
 def unset(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
     """Remove the HTTP proxy from all nodes.
 

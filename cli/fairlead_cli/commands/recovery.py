@@ -178,10 +178,11 @@ def _choose_snapshot(context: typer.Context, cluster: str) -> Choice:
     if not candidates:
         raise Missing(
             f"Cluster {cluster} has no etcd snapshot that can be restored.",
-            f"If you have a snapshot file, run `fairlead snapshot restore --from-file FILE --cluster {cluster}`.",
+            "If you have a snapshot file, run `fairlead backup snapshot restore --from-file FILE --cluster "
+            f"{cluster}`.",
         )
     if len(candidates) < len(listing.snapshots):
-        print_err(f"To list all snapshots, run `{get_global_options(context).program} snapshot ls {cluster}`.")
+        print_err(f"To list all snapshots, run `{get_global_options(context).program} backup snapshot ls {cluster}`.")
     return _select_choice("Which snapshot?", candidates)
 
 
@@ -224,7 +225,7 @@ def _choose_takeover(context: typer.Context, situation: Situation) -> Choice:
     if not situation.outage:
         raise Refused(
             "The controller responds, so it needs no takeover.",
-            "To restore an earlier database, run `fairlead controller --host HOST restore --from FILE|URL`.",
+            "To restore an earlier database, run `fairlead fleet controller --host HOST restore --from FILE|URL`.",
         )
     if situation.survivors:
         print_err(f"These servers respond: {', '.join(situation.survivors)}.")
@@ -276,7 +277,9 @@ def _format_steps(context: typer.Context, steps: Sequence[Step]) -> str:
 def _select_cluster(situation: Situation) -> str:
     names = [get_short_name(cluster.name) for cluster in situation.clusters]
     if not names:
-        raise Missing("No clusters found.", "Run `fairlead context ls` to check that you use the right controller.")
+        raise Missing(
+            "No clusters found.", "Run `fairlead user context ls` to check that you use the right controller."
+        )
     return _select("Which cluster?", [(name, name) for name in names])
 
 

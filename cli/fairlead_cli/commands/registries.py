@@ -1,4 +1,4 @@
-"""`fairlead registry`: ls, set, rm."""
+"""`fairlead images registry`: ls, set, rm."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ from fairlead_wire.util.text_files import read_stream_text, read_text
 
 STDIN = "-"
 NO_REGISTRIES_MESSAGE = (
-    "No registries are configured. Nodes pull directly, without credentials. Run `fairlead registry set --help` to "
-    "learn how to add mirrors, credentials or a private CA."
+    "No registries are configured. Nodes pull directly, without credentials. Run `fairlead images registry set --help` "
+    "to learn how to add mirrors, credentials or a private CA."
 )
 
 app = create_group_app("registry", "Manage registry mirrors, credentials and private CAs.")
@@ -43,7 +43,7 @@ Host = Annotated[
 ]
 
 
-@app.command("ls", epilog=format_examples("fairlead registry ls", "fairlead registry ls -o json"))
+@app.command("ls", epilog=format_examples("fairlead images registry ls", "fairlead images registry ls -o json"))
 def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List configured registries.
 
@@ -59,10 +59,10 @@ def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> N
 @app.command(
     "set",
     epilog=format_examples(
-        "fairlead registry set registry.k8s.io --mirror mirror.example.com/k8s",
-        "fairlead registry set registry.example.com --username robot --password-file secret",
-        "pass show robot | fairlead registry set registry.example.com --username robot --password-file - --pods",
-        "fairlead registry set registry.example.com:5000 --ca-file ca.crt",
+        "fairlead images registry set registry.k8s.io --mirror mirror.example.com/k8s",
+        "fairlead images registry set registry.example.com --username robot --password-file secret",
+        "pass show robot | fairlead images registry set registry.example.com --username robot --password-file - --pods",
+        "fairlead images registry set registry.example.com:5000 --ca-file ca.crt",
     ),
 )
 def set_registry(
@@ -133,7 +133,7 @@ def set_registry(
     print_result(output, to_plain(registry), lambda: format_registries_table([registry]))
 
 
-@app.command("rm", epilog=format_examples("fairlead registry rm registry.example.com"))
+@app.command("rm", epilog=format_examples("fairlead images registry rm registry.example.com"))
 def rm(
     context: typer.Context,
     host: Host,
@@ -145,7 +145,7 @@ def rm(
     if dry_run:
         matches = [item for item in run_with_client(context, _list_registries) if item.name == f"registries/{host}"]
         if not matches:
-            raise Missing(f"Registry {host} not found.", "Run `fairlead registry ls` to list registries.")
+            raise Missing(f"Registry {host} not found.", "Run `fairlead images registry ls` to list registries.")
         exit_with_preview(
             output, to_plain(matches[0]), "This will delete these settings:", format_registries_table(matches)
         )

@@ -1,4 +1,4 @@
-"""`fairlead rehearse`: tests a spec on an etcd snapshot, isolated from the live cluster."""
+"""`fairlead cluster rehearse`: tests a spec on an etcd snapshot, isolated from the live cluster."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ UPGRADE_CHECKS = ("current-revision", "removed-apis", "disruption-budgets")
 EXIT_FAILED = 1
 EXIT_INTERRUPTED = 130
 EXAMPLES = format_examples(
-    "fairlead rehearse && fairlead apply",
-    "fairlead rehearse --snapshot main-20260724-101500",
-    "fairlead rehearse -o json | jq .problems",
+    "fairlead cluster rehearse && fairlead apply",
+    "fairlead cluster rehearse --snapshot main-20260724-101500",
+    "fairlead cluster rehearse -o json | jq .problems",
 )
 SnapshotOption = Annotated[
     str,

@@ -1,4 +1,4 @@
-"""`fairlead snapshot restore`, `snapshot confirm`, `snapshot undo` and `fairlead cluster recover`."""
+"""`fairlead backup snapshot restore`, with `confirm` and `undo`, and `fairlead cluster recover`."""
 
 from __future__ import annotations
 
@@ -42,21 +42,21 @@ _RESTORE_KINDS = (operations_pb2.OPERATION_KIND_RESTORE, operations_pb2.OPERATIO
 Request = restores_pb2.RestoreSnapshotRequest | restores_pb2.RecoverClusterRequest | restores_pb2.UndoRestoreRequest
 
 RESTORE_EXAMPLES = format_examples(
-    "fairlead snapshot restore main-20260724-101500 --dry-run   # show what would be lost",
-    "fairlead snapshot restore main-20260724-101500",
-    "fairlead snapshot restore main-20260724-101500 --yes main  # skip the confirmation prompt",
-    "fairlead snapshot restore main-20260724-101500 --volumes   # also restore missing volumes",
-    "fairlead snapshot restore --from-file main.db --cluster main",
+    "fairlead backup snapshot restore main-20260724-101500 --dry-run   # show what would be lost",
+    "fairlead backup snapshot restore main-20260724-101500",
+    "fairlead backup snapshot restore main-20260724-101500 --yes main  # skip the confirmation prompt",
+    "fairlead backup snapshot restore main-20260724-101500 --volumes   # also restore missing volumes",
+    "fairlead backup snapshot restore --from-file main.db --cluster main",
 )
-CONFIRM_EXAMPLES = format_examples("fairlead snapshot confirm", "fairlead snapshot confirm main --yes")
-UNDO_EXAMPLES = format_examples("fairlead snapshot undo", "fairlead snapshot undo main --yes main")
+CONFIRM_EXAMPLES = format_examples("fairlead backup snapshot confirm", "fairlead backup snapshot confirm main --yes")
+UNDO_EXAMPLES = format_examples("fairlead backup snapshot undo", "fairlead backup snapshot undo main --yes main")
 RECOVER_EXAMPLES = format_examples(
     "fairlead cluster recover", "fairlead cluster recover main --dry-run", "fairlead cluster recover main --yes main"
 )
 
 
 def add_snapshot_commands(app: typer.Typer) -> None:
-    """Add `restore`, `confirm` and `undo` to the `fairlead snapshot` group."""
+    """Add `restore`, `confirm` and `undo` to the `fairlead backup snapshot` group."""
     app.command(epilog=RESTORE_EXAMPLES)(restore)
     app.command(epilog=CONFIRM_EXAMPLES)(confirm)
     app.command(epilog=UNDO_EXAMPLES)(undo)
@@ -64,7 +64,9 @@ def add_snapshot_commands(app: typer.Typer) -> None:
 
 def restore(
     context: typer.Context,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Snapshot name, from `fairlead snapshot ls`.")] = "",
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", help="Snapshot name, from `fairlead backup snapshot ls`.")
+    ] = "",
     file: Annotated[
         Path | None,
         typer.Option(
@@ -99,14 +101,15 @@ def restore(
 
     A snapshot of another minor version also returns the cluster to the snapshot's Kubernetes version.
 
-    Afterward, run `fairlead snapshot confirm` to keep the result, or `fairlead snapshot undo` to return to the previous
-    state.
+    Afterward, run `fairlead backup snapshot confirm` to keep the result, or `fairlead backup snapshot undo` to return
+    to the previous state.
 
     Ctrl-C stops watching the progress but does not cancel the restore. Run the same command to resume watching.
     """
     if bool(name) == (file is not None):
         raise Invalid(
-            "Specify either a snapshot name or --from-file.", "Run `fairlead snapshot ls CLUSTER` to list snapshots."
+            "Specify either a snapshot name or --from-file.",
+            "Run `fairlead backup snapshot ls CLUSTER` to list snapshots.",
         )
     if volumes and not wait:
         raise Invalid(
@@ -144,7 +147,8 @@ def confirm(
     """Confirm a restore and delete the previous etcd data.
 
     Also confirms a recovery by `fairlead cluster recover`. The previous etcd data directories are deleted from the
-    control plane nodes, and `fairlead snapshot undo` is no longer available. The previous state's snapshot is kept.
+    control plane nodes, and `fairlead backup snapshot undo` is no longer available. The previous state's snapshot is
+    kept.
     """
     if dry_run:
         pending = find_unconfirmed_restore(OperationRun(context), name)
@@ -213,7 +217,7 @@ def recover(
     size in the spec as servers become available.
 
     If the cluster still has quorum, use `fairlead node replace`. If no member has survived, use
-    `fairlead snapshot restore`.
+    `fairlead backup snapshot restore`.
 
     Ctrl-C stops watching the progress but does not cancel the recovery. Run the same command to resume watching.
     """
@@ -244,7 +248,7 @@ def run_restore(run: OperationRun, request: Request, yes: str, dry_run: bool, vo
     with (
         _remind_of_volumes(run, cluster) if volumes else nullcontext(),
         handle_interrupt(
-            run.format_watch_command(cluster), "" if is_undo else f"{run.program} snapshot undo {cluster}"
+            run.format_watch_command(cluster), "" if is_undo else f"{run.program} backup snapshot undo {cluster}"
         ),
     ):
         if preview is not None:

@@ -177,7 +177,7 @@ def resume(
     Ctrl-C stops watching the progress but does not cancel the operation.
     """
     name = name or _find_prompted_target(context, "" if dry_run else "Resume")
-    _check_target(name, agents, fleet_ca, "To upgrade the remaining agents, run `fairlead agents upgrade`.")
+    _check_target(name, agents, fleet_ca, "To upgrade the remaining agents, run `fairlead fleet agents upgrade`.")
     if fleet_ca:
         _check_fleet_ca_options(wait)
         rotate_ca(context, resume=True, no_drop=True, dry_run=dry_run, output=output)
@@ -329,7 +329,7 @@ def undo(
     Ctrl-C stops watching the progress but does not cancel the rollback.
     """
     name = name or _find_prompted_target(context)
-    _check_target(name, agents, fleet_ca, "Run `fairlead agents upgrade --image REF` with the previous image.")
+    _check_target(name, agents, fleet_ca, "Run `fairlead fleet agents upgrade --image REF` with the previous image.")
     if target and (restore or fleet_ca):
         raise Invalid(
             "--to applies only to a cluster's revisions.", "Remove --to, or the option that selects an operation."

@@ -45,7 +45,7 @@ async def upload_snapshot(
 
 def _read_key_file(path: Path) -> bytes:
     """Return the content of a file with the keys for a snapshot's Secrets. Raises `Invalid`."""
-    hint = "Specify the file from `fairlead snapshot export --keys-out FILE`."
+    hint = "Specify the file from `fairlead backup snapshot export --keys-out FILE`."
     try:
         with path.open("rb") as file:
             content = file.read(MAX_KEY_FILE_BYTES + 1)

@@ -1,4 +1,4 @@
-"""`fairlead snapshot`: creates, lists, exports, imports, verifies and deletes etcd snapshots."""
+"""`fairlead backup snapshot`: creates, lists, exports, imports, verifies and deletes etcd snapshots."""
 
 from __future__ import annotations
 
@@ -59,12 +59,14 @@ OutFileOption = Annotated[
     Path | None, typer.Option("--out", metavar="FILE", help="Also download the snapshot to FILE (mode 0600).")
 ]
 
-SnapshotName = Annotated[str, typer.Argument(metavar="NAME", help="Snapshot name, from `fairlead snapshot ls`.")]
+SnapshotName = Annotated[str, typer.Argument(metavar="NAME", help="Snapshot name, from `fairlead backup snapshot ls`.")]
 
 app = create_group_app("snapshot", "Back up and restore etcd with snapshots.")
 
 
-@app.command(epilog=format_examples("fairlead snapshot create", "fairlead snapshot create main --out main.db"))
+@app.command(
+    epilog=format_examples("fairlead backup snapshot create", "fairlead backup snapshot create main --out main.db")
+)
 def create(
     context: typer.Context, name: ClusterName, out: OutFileOption = None, output: OutputOption = OutputFormat.TABLE
 ) -> None:
@@ -105,14 +107,14 @@ def create(
     if places := format_places(copy for copy in snapshot.copies if copy.location != "node"):
         print_out(f"It is also stored {places}.")
     elif snapshot.copies:
-        print_out(f"It is copied off the node in the background. To check, run: {program} snapshot ls {name}")
+        print_out(f"It is copied off the node in the background. To check, run: {program} backup snapshot ls {name}")
     if out is None:
-        print_out(f"To download it, run: {program} snapshot export {short_name} --out FILE")
+        print_out(f"To download it, run: {program} backup snapshot export {short_name} --out FILE")
     else:
         print_out(f"Wrote {out} ({format_size(snapshot.size_bytes)}, SHA-256 {snapshot.sha256}).")
 
 
-@app.command("ls", epilog=format_examples("fairlead snapshot ls", "fairlead snapshot ls main -o json"))
+@app.command("ls", epilog=format_examples("fairlead backup snapshot ls", "fairlead backup snapshot ls main -o json"))
 def ls(context: typer.Context, name: ClusterName, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List a cluster's etcd snapshots, newest first.
 
@@ -134,8 +136,8 @@ def ls(context: typer.Context, name: ClusterName, output: ListOutputOption = Lis
 
 @app.command(
     epilog=format_examples(
-        "fairlead snapshot export main-20260724-101500 --out main.db",
-        "fairlead snapshot export main-20260724-101500 --out main.db --keys-out main.keys",
+        "fairlead backup snapshot export main-20260724-101500 --out main.db",
+        "fairlead backup snapshot export main-20260724-101500 --out main.db --keys-out main.keys",
     )
 )
 def export(
@@ -176,13 +178,15 @@ def export(
 @app.command(
     "import",
     epilog=format_examples(
-        "fairlead snapshot import main.db", "fairlead snapshot import main.db --cluster main --keys main.keys"
+        "fairlead backup snapshot import main.db",
+        "fairlead backup snapshot import main.db --cluster main --keys main.keys",
     ),
 )
 def import_file(
     context: typer.Context,
     file: Annotated[
-        Path, typer.Argument(metavar="FILE", help="File from `fairlead snapshot export` or `etcdctl snapshot save`.")
+        Path,
+        typer.Argument(metavar="FILE", help="File from `fairlead backup snapshot export` or `etcdctl snapshot save`."),
     ],
     cluster: Annotated[str, typer.Option("--cluster", metavar="NAME", help="Cluster that the snapshot belongs to.")],
     keys: Annotated[
@@ -190,7 +194,7 @@ def import_file(
         typer.Option(
             "--keys",
             metavar="FILE",
-            help="File from `snapshot export --keys-out`, for another fleet's snapshot.",
+            help="File from `backup snapshot export --keys-out`, for another fleet's snapshot.",
         ),
     ] = None,
     output: OutputOption = OutputFormat.TABLE,
@@ -202,11 +206,11 @@ def import_file(
     """
     snapshot = run_with_client(context, lambda client: upload_snapshot(client, cluster, file, keys))
     name, program = get_short_name(snapshot.name), get_global_options(context).program
-    text = f"Imported {file} as snapshot {name}.\nTo test it, run: {program} snapshot verify {name}"
+    text = f"Imported {file} as snapshot {name}.\nTo test it, run: {program} backup snapshot verify {name}"
     print_result(output, to_plain(snapshot), lambda: text)
 
 
-@app.command(epilog=format_examples("fairlead snapshot verify main-20260724-101500"))
+@app.command(epilog=format_examples("fairlead backup snapshot verify main-20260724-101500"))
 def verify(context: typer.Context, name: SnapshotName, output: OutputOption = OutputFormat.TABLE) -> None:
     """Test that an etcd snapshot can be restored.
 
@@ -228,8 +232,8 @@ def verify(context: typer.Context, name: SnapshotName, output: OutputOption = Ou
     if verification.failure:
         raise Refused(
             f"Snapshot {name} failed verification: {verification.failure.rstrip('.')}.",
-            f"Run `{get_global_options(context).program} snapshot ls {get_short_name(snapshot.cluster)}` to choose "
-            "another snapshot.",
+            f"Run `{get_global_options(context).program} backup snapshot ls {get_short_name(snapshot.cluster)}` to "
+            "choose another snapshot.",
             reason=Reason.SNAPSHOT_DAMAGED,
         )
     if output is OutputFormat.TABLE:
@@ -242,8 +246,8 @@ def verify(context: typer.Context, name: SnapshotName, output: OutputOption = Ou
 @app.command(
     "rm",
     epilog=format_examples(
-        "fairlead snapshot rm main-20260724-101500",
-        "fairlead snapshot rm main-20260724-101500 --yes main-20260724-101500",
+        "fairlead backup snapshot rm main-20260724-101500",
+        "fairlead backup snapshot rm main-20260724-101500 --yes main-20260724-101500",
     ),
 )
 def remove(
@@ -286,7 +290,7 @@ async def _find_snapshot(client: Client, name: str) -> snapshots_pb2.Snapshot:
         for snapshot in listing.snapshots:
             if snapshot.name == name:
                 return snapshot
-    raise Missing(f"Snapshot {get_short_name(name)} not found.", "Run `fairlead snapshot ls` to list snapshots.")
+    raise Missing(f"Snapshot {get_short_name(name)} not found.", "Run `fairlead backup snapshot ls` to list snapshots.")
 
 
 def _print_warnings(warnings: Iterable[str]) -> None:

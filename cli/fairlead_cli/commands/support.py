@@ -1,4 +1,4 @@
-"""`fairlead support`: writes a support bundle with diagnostics for maintainers."""
+"""`fairlead fleet support`: writes a support bundle with diagnostics for maintainers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ app = create_command_app()
 
 
 @app.command(
-    epilog=format_examples("fairlead support", "fairlead support --node web-1 --lines 1000 --out web-1.tar.gz")
+    epilog=format_examples(
+        "fairlead fleet support", "fairlead fleet support --node web-1 --lines 1000 --out web-1.tar.gz"
+    )
 )
 def support(
     context: typer.Context,

@@ -1,4 +1,4 @@
-"""`fairlead top`: a live terminal view of the fleet. Only this command imports Textual, an optional dependency."""
+"""`fairlead fleet top`: a live terminal view. Only this command imports Textual, an optional dependency."""
 
 from __future__ import annotations
 
@@ -16,7 +16,11 @@ from fairlead_wire.errors import Missing, Refused
 app = create_command_app()
 
 
-@app.command(epilog=format_examples("fairlead top", "fairlead top --find 'zone=b worker'", "fairlead top --unhealthy"))
+@app.command(
+    epilog=format_examples(
+        "fairlead fleet top", "fairlead fleet top --find 'zone=b worker'", "fairlead fleet top --unhealthy"
+    )
+)
 def top(
     context: typer.Context,
     find: Annotated[
@@ -36,12 +40,12 @@ def top(
     """
     if find_spec("textual") is None:
         raise Missing(
-            "`fairlead top` requires the optional `top` extra, which is not installed.",
+            "`fairlead fleet top` requires the optional `top` extra, which is not installed.",
             "Install it with `pip install '.[top]'`, or use `fairlead status --watch` instead.",
         )
     if not all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))):  # Textual draws on stderr
         raise Refused(
-            "`fairlead top` requires a terminal.", "To write to a pipe or file, use `fairlead status --watch`."
+            "`fairlead fleet top` requires a terminal.", "To write to a pipe or file, use `fairlead status --watch`."
         )
     from fairlead_cli.top.fleet import TopApp
 

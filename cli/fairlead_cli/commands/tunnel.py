@@ -1,4 +1,4 @@
-"""`fairlead tunnel`: forwards a local port to a cluster's API server through the controller and an agent."""
+"""`fairlead cluster tunnel`: forwards a local port to a cluster's API server through the controller and an agent."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ app = create_command_app()
 
 @app.command(
     epilog=format_examples(
-        "fairlead tunnel",
+        "fairlead cluster tunnel",
         "kubectl --kubeconfig main.kubeconfig --server https://127.0.0.1:16443 --tls-server-name kubernetes get nodes",
     )
 )

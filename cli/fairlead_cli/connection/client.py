@@ -94,7 +94,7 @@ def run_with_client(context_name: str, work: Callable[[Client], Coroutine[Any, A
     """
     context = contexts.find(context_name)
     if not context_name and context.file and (pinned_name := contexts.keep_current()):
-        print_err(f"Set the current context to {pinned_name}. Run `fairlead context use` to switch contexts.")
+        print_err(f"Set the current context to {pinned_name}. Run `fairlead user context use` to switch contexts.")
 
     async def connect_and_run() -> T:
         async with connect(context) as client:

@@ -21,11 +21,12 @@ UNSUPPORTED_COMMANDS = {
     **dict.fromkeys(("load", "push"), _REGISTRY_HINT),
     **dict.fromkeys(
         ("login", "logout"),
-        "Registry credentials apply to the whole fleet. Run `fairlead registry --help` to see how to manage them.",
+        "Registry credentials apply to the whole fleet. Run `fairlead images registry --help` to see how to manage "
+        "them.",
     ),
     "buildx": "Use `fairlead docker build`, or build the image elsewhere and push it to a registry that the nodes can "
     "reach.",
-    "context": "Use `--node` to select a node, and `fairlead context` to select a controller.",
+    "context": "Use `--node` to select a node, and `fairlead user context` to select a controller.",
     "node": "Run `fairlead node ls` to list nodes.",
     "swarm": "Run `fairlead apply -f cluster.yaml` to create a Kubernetes cluster instead.",
     "compose": "Define the workloads as Kubernetes manifests, or start each container with `fairlead docker run`.",

@@ -36,7 +36,7 @@ _COMMAND_ALIASES = {"diff": ["plan"], "validate": ["cluster", "validate"]} | {
 }
 _NUMBER_ALIASES = {noun: f"{noun}s" for noun in ("agent", "event", "file", "image", "metric", "secret")}
 _NUMBER_ALIASES |= {f"{noun}s": noun for noun in ("backup", "bundle", "fleet", "lab", "rollout")}
-_NUMBER_ALIASES |= {"proxies": "proxy"}
+_NUMBER_ALIASES |= {"proxies": "proxy", "tenants": "tenant"}
 _COMMAND_ALIASES |= {typed: [noun] for typed, noun in _NUMBER_ALIASES.items()}
 _COMMAND_ALIASES |= {"health": ["status"], "dashboard": ["web"], "ui": ["web"]}
 _PHRASE_ALIASES = {
@@ -45,6 +45,9 @@ _PHRASE_ALIASES = {
     ("cluster", "kubeconfig"): ["kubeconfig"],
     ("cluster", "status"): ["status"],
     ("fleet", "status"): ["fleet", "show"],
+    ("restore", "controller"): ["fleet", "controller", "restore"],
+    ("restore", "snapshot"): ["backup", "snapshot", "restore"],
+    ("restore", "volume"): ["volume", "restore"],
 }
 _VERBS = {"add", "export", *(word for row in _VERB_SYNONYMS for word in row)}
 
@@ -64,9 +67,13 @@ _CHART_HINT = (
     "releases. See docs/guides/charts.md."
 )
 _APPLICATION_HINT = (
-    "Add manifests to `spec.manifests` or a Helm chart to `spec.charts` in cluster.yaml, then run `fairlead apply`. "
+    "Run `fairlead images push IMAGE` to upload the image, then `kubectl apply -f FILE`. "
     "See docs/guides/applications.md."
 )
+_INVITE_HINT = "Run `fairlead user invite NAME --role viewer` to add a user."
+_TENANT_HINT = "Edit `spec.tenants` in cluster.yaml, then run `fairlead apply`. See docs/guides/tenants.md."
+_ALERTS_HINT = "Run `fairlead status` for the current problems, or `fairlead notify` to send alerts."
+_PUSH_HINT = "Run `fairlead images push` to make a local image available to all nodes."
 _ADDON_HINT = (
     "Set the add-on to `true` or `false` under `spec.addons` in cluster.yaml, then run `fairlead apply`. "
     "`fairlead cluster validate --effective` shows the add-ons and their settings."
@@ -76,15 +83,15 @@ _LOGS_HINT = (
     "`fairlead docker logs --node NODE fairlead-kubelet`. `fairlead why` diagnoses failures."
 )
 _RESTORE_HINT = (
-    "Run `fairlead snapshot restore NAME` for Kubernetes objects, or `fairlead volume restore CLAIM` for a volume's "
-    "files. `fairlead snapshot ls` lists the etcd snapshots."
+    "Run `fairlead backup snapshot restore NAME` for Kubernetes objects, or `fairlead volume restore CLAIM` for a "
+    "volume's files. `fairlead backup snapshot ls` lists the etcd snapshots."
 )
 _RECOVER_HINT = (
-    "Run `fairlead cluster recover CLUSTER` after the loss of etcd quorum, or `fairlead snapshot restore NAME` to "
-    "restore a snapshot."
+    "Run `fairlead cluster recover CLUSTER` after the loss of etcd quorum, or `fairlead backup snapshot restore NAME` "
+    "to restore a snapshot."
 )
-_ROTATE_CA_HINT = "Run `fairlead certs rotate CLUSTER --ca all` to replace a cluster's CAs."
-_ROTATE_KEY_HINT = "Run `fairlead secrets rotate-key CLUSTER` to replace the key that encrypts Secrets."
+_ROTATE_CA_HINT = "Run `fairlead cluster certs rotate CLUSTER --ca all` to replace a cluster's CAs."
+_ROTATE_KEY_HINT = "Run `fairlead cluster secrets rotate-key CLUSTER` to replace the key that encrypts Secrets."
 _HINTS = {
     ("create", "cluster"): _NEW_CLUSTER_HINT,
     ("cluster", "create"): _NEW_CLUSTER_HINT,
@@ -93,7 +100,11 @@ _HINTS = {
     (
         "describe",
     ): "Run `fairlead node show` or `fairlead cluster show`. Use kubectl for pods and other Kubernetes objects.",
-    ("load",): "Run `fairlead images push` to make a local image available to all nodes.",
+    ("load",): _PUSH_HINT,
+    ("push",): _PUSH_HINT,
+    ("invite",): _INVITE_HINT,
+    ("whoami",): "Run `fairlead user context show` to see your user name and role.",
+    ("history",): "Run `fairlead rollout history` for the spec's revisions, or `fairlead cluster events` for events.",
     (
         "init",
     ): "Run `fairlead lab up` to try Fairlead on this machine, or `fairlead-controller init` to create a fleet.",
@@ -106,14 +117,18 @@ _HINTS = {
     ("recover",): _RECOVER_HINT,
     ("cluster-reset",): _RECOVER_HINT,
     ("server", "--cluster-reset"): _RECOVER_HINT,
-    ("etcd",): "Run `fairlead snapshot` for etcd snapshots, or `fairlead cluster recover` after the loss of quorum.",
-    ("backup", "etcd"): "Run `fairlead snapshot create` to back up a cluster's etcd.",
+    (
+        "etcd",
+    ): "Run `fairlead backup snapshot` for etcd snapshots, or `fairlead cluster recover` after the loss of quorum.",
+    ("backup", "etcd"): "Run `fairlead backup snapshot create` to back up a cluster's etcd.",
     ("check",): "Run `fairlead node check` for preflight checks, or `fairlead cluster validate` to check a spec.",
-    ("use",): "Run `fairlead context use` to switch to another controller.",
+    ("use",): "Run `fairlead user context use` to switch to another controller.",
     ("rotate-ca",): _ROTATE_CA_HINT,
     ("secrets-encrypt",): _ROTATE_KEY_HINT,
     ("encrypt",): _ROTATE_KEY_HINT,
-} | {(word,): _KUBECTL_HINT for word in ("expose", "port-forward", "scale")}
+} | {(word,): _KUBECTL_HINT for word in ("expose", "pod", "pods", "port-forward", "scale")}
+_HINTS |= {(word,): "Run `fairlead status` to list the sites." for word in ("ingress", "site", "sites")}
+_HINTS |= {(word,): _ALERTS_HINT for word in ("alert", "alerts", "notification", "notifications")}
 _HINTS |= {(word,): _CHART_HINT for word in ("chart", "charts", "helm", "release", "releases")}
 _HINTS |= {(word,): _APPLICATION_HINT for word in ("app", "apps", "deploy")}
 _HINTS |= {(word,): _ADDON_HINT for word in ("add-on", "add-ons", "addon", "addons", "disable", "enable")}
@@ -125,17 +140,26 @@ _HINTS |= {
         ("cluster", "update upgrade", _UPGRADE_HINT),
         ("cluster", "reset", _RECOVER_HINT),
         ("cluster", "restore", _RESTORE_HINT),
-        ("snapshot", "abort cancel rollback", "Run `fairlead snapshot undo CLUSTER` to abort or undo a restore."),
-        ("snapshot", "save", "Run `fairlead snapshot create CLUSTER` to create an etcd snapshot."),
-        ("images", "import load pull", "Run `fairlead images push` to make a local image available to all nodes."),
+        (
+            "snapshot",
+            "abort cancel rollback",
+            "Run `fairlead backup snapshot undo CLUSTER` to abort or undo a restore.",
+        ),
+        ("snapshot", "save", "Run `fairlead backup snapshot create CLUSTER` to create an etcd snapshot."),
+        ("images", "import load pull", _PUSH_HINT),
         ("node", "taint", "Set `taints` in `spec.pools` and run `fairlead apply`. See docs/reference/node-pools.md."),
         ("node", "create join", _JOIN_HINT),
         ("node", "exec logs", "Run `fairlead docker exec` or `fairlead docker logs` for containers on a node."),
         ("certs", "rotate-ca", _ROTATE_CA_HINT),
         ("secrets", "create delete get ls", _KUBECTL_HINT),
         ("rollout", "restart", _KUBECTL_HINT),
-        ("user", "add", "Run `fairlead user invite NAME --role viewer` to add a user."),
-        ("registry", "add login", "Run `fairlead registry set` to configure a registry's mirror or credentials."),
+        ("user", "add", _INVITE_HINT),
+        ("tenant", "add create delete edit rm set", _TENANT_HINT),
+        (
+            "registry",
+            "add login",
+            "Run `fairlead images registry set` to configure a registry's mirror or credentials.",
+        ),
     )
     for verb in verbs.split()
 }

@@ -38,7 +38,7 @@ def add_cluster_default(command: Any) -> None:
         return
     is_destructive = any("--yes" in item.opts for item in command.params)
     parameter.help += f" {PROMPTED_DEFAULT_HELP if is_destructive else DEFAULT_HELP}"
-    add_late_default(command, parameter, _find_cluster_to_change if is_destructive else find_only_cluster)
+    add_late_default(command, parameter, find_cluster_to_change if is_destructive else find_only_cluster)
 
 
 def will_prompt(context: typer.Context) -> bool:
@@ -62,9 +62,10 @@ def find_only_cluster(context: typer.Context) -> str:
     return names[0]
 
 
-def _find_cluster_to_change(context: typer.Context) -> str:
+def find_cluster_to_change(context: typer.Context) -> str:
+    """Return the only cluster for a destructive command, provided that the command will prompt."""
     if not will_prompt(context):
-        context.fail("Missing argument 'CLUSTER'. The name is required in a script and with --yes.")
+        context.fail("Missing argument 'CLUSTER'. In a script and with --yes, select it with --cluster.")
     return find_only_cluster(context)
 
 

@@ -191,7 +191,7 @@ def check_succeeded(operation: Operation, command: str) -> None:
     """Raise an error if the operation failed or was superseded. `command` is the command that retries it."""
     # To repeat any other request could start a second restore, reboot or rotation.
     is_repeatable = operation.kind in (operations_pb2.OPERATION_KIND_APPLY, operations_pb2.OPERATION_KIND_DELETE)
-    events = f"Run `fairlead events --cluster {get_short_name(operation.cluster)}`"
+    events = f"Run `fairlead cluster events --cluster {get_short_name(operation.cluster)}`"
     if operation.state == operations_pb2.OPERATION_STATE_FAILED:
         if (rolling := operation.rolling).error:
             message = f"The {rolling.kind} stopped in phase {get_running_phase(operation)}: {rolling.error}."

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from fairlead_cli.connection.client import Client
 
 T = TypeVar("T")
-_CONTROLLER_COMMAND_PATTERN = re.compile("`fairlead (?!--context |context |lab )")
+_CONTROLLER_COMMAND_PATTERN = re.compile("`fairlead (?!--context |user context |lab )")
 
 
 class BasicFormat(StrEnum):
@@ -127,13 +127,24 @@ async def _run_work(work: Callable[[Client], Coroutine[Any, Any, T]], client: Cl
 
 @contextmanager
 def add_global_options(context: typer.Context) -> Iterator[None]:
-    """Add the --context option to the commands that an error suggests."""
+    """Add the --context option to the commands that an error suggests, unless that context cannot be loaded."""
     try:
         yield
     except FairleadError as error:
-        program = get_global_options(context).program
-        error.next_step = _CONTROLLER_COMMAND_PATTERN.sub(lambda _: f"`{program} ", error.next_step)
+        options = get_global_options(context)
+        if options.context and _can_load_context(options.context):
+            error.next_step = _CONTROLLER_COMMAND_PATTERN.sub(lambda _: f"`{options.program} ", error.next_step)
         raise
+
+
+def _can_load_context(name: str) -> bool:
+    from fairlead_cli.local_state import contexts
+
+    try:
+        contexts.find(name)
+    except FairleadError:
+        return False
+    return True
 
 
 def format_examples(*lines: str) -> str:

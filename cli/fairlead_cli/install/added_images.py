@@ -71,7 +71,7 @@ def add_missing_images(context: typer.Context, plan: ClusterPlan) -> bool:
     options = get_global_options(context)
     access = FleetAccess(format_command(context), context=contexts.find(options.context))
     order = order_added_images(access, plan)
-    then = f"{options.program} bundle import bundle.tar && {access.retry_command}"
+    then = f"{options.program} images bundle import bundle.tar && {access.retry_command}"
     on_host = f"{options.program} install HOST --images-only -f {shlex.quote(str(context.params['file']))}"
     origin = find_image_origin(context)
     with plan_order(order, origin, access, then, on_host) as steps:

@@ -170,7 +170,7 @@ def _import_images(plan: Plan, images: ImageSupply, access: FleetAccess, report:
     )
     platforms = {normalize_platform(node.architecture) for node in access.run(list_nodes)} - {"", *images.platforms}
     if missing := sorted(platforms):
-        plan.notes.append(f"The fleet also needs images for {', '.join(missing)}. Run `fairlead bundle import`.")
+        plan.notes.append(f"The fleet also needs images for {', '.join(missing)}. Run `fairlead images bundle import`.")
     return images.import_into_fleet(access, report)
 
 

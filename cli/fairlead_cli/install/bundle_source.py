@@ -43,6 +43,6 @@ def open_bundle_option(value: str, release: str, step: StepReporter) -> BundleSo
         raise Invalid(
             f"{source.location} contains Fairlead {document.fairlead} and Kubernetes {document.release}, but Fairlead "
             f"{version('fairlead')} and Kubernetes {release or document.release} are required.",
-            f"Run `fairlead bundle create --kubernetes {release or document.release} --out FILE`.",
+            f"Run `fairlead images bundle create --kubernetes {release or document.release} --out FILE`.",
         )
     return source

@@ -47,7 +47,7 @@ _HOSTNAME_PATTERN = re.compile(
 ROLLBACK_FAILURE = "is stopped, because the rollback of its upgrade cannot restore the database"
 ROLLBACK_ADVICE = (
     "If the disk is full, free space outside /var/lib/fairlead-controller. The rollback then completes automatically. "
-    "If the backup is missing or damaged, run `fairlead controller restore --from FILE` with another backup. "
+    "If the backup is missing or damaged, run `fairlead fleet controller restore --from FILE` with another backup. "
     "Then check `fairlead fleet show`."
 )
 _RENAME = "Run `hostnamectl set-hostname NAME` on the server."
@@ -95,7 +95,9 @@ def check_system(server: Server, platforms: Collection[str]) -> Iterator[Failure
         yield fail("platform", f"{facts.system} on {facts.machine} is not supported. Use Linux on amd64 or arm64.")
         return
     if facts.platform not in platforms:
-        yield fail("platform", f"No images for {facts.platform}. Include it in `fairlead bundle create --platform`.")
+        yield fail(
+            "platform", f"No images for {facts.platform}. Include it in `fairlead images bundle create --platform`."
+        )
     if "flock" not in facts.programs:
         yield fail("programs", "`flock` is missing. Install util-linux.")
     if facts.needs_docker:
@@ -138,7 +140,7 @@ def check_existing_controller(server: Server) -> Iterator[Failure]:
     if failures := list(check_controller(server)):
         yield from failures
     elif facts.controller_state and not facts.fleet_id:
-        fix = "Mount its disk, or run `fairlead controller --host SURVIVOR restore` with another node."
+        fix = "Mount its disk, or run `fairlead fleet controller --host SURVIVOR restore` with another node."
         yield Failure(server, "database", f"The controller's database is missing or unreadable. {fix}")
     elif facts.controller_state not in ("", "running"):
         fix = "Check `docker logs fairlead-controller`, and run `docker start fairlead-controller`."
@@ -184,7 +186,7 @@ def check_fleet(servers: Sequence[Server], fleet_id: str) -> Iterator[Failure]:
         return
     for server in servers:
         if others := {server.facts.node_fleet, server.facts.fleet_id} - {"", fleet_id}:
-            fix = "Omit the server, or remove it from that fleet and run `fairlead uninstall` for it."
+            fix = "Omit the server, or remove it from that fleet and run `fairlead fleet uninstall` for it."
             yield Failure(server, "fleet", f"The server belongs to another fleet ({min(others)}). {fix}")
 
 
@@ -193,7 +195,9 @@ def _check_new_fleet(servers: Sequence[Server]) -> Iterator[Failure]:
     for server in servers:
         target = server.host.target
         if fleet_id := server.facts.node_fleet:
-            takeover = f"fairlead controller --host {target} restore" if target else "fairlead controller restore"
+            takeover = (
+                f"fairlead fleet controller --host {target} restore" if target else "fairlead fleet controller restore"
+            )
             fix = f"Also list the controller's server. If that server is lost, run `{takeover}`."
             yield Failure(server, "fleet", f"The server is a node of an existing fleet ({fleet_id}). {fix}")
         elif server.facts.replaced_by and server is servers[0]:
@@ -217,7 +221,7 @@ def check_names(servers: Sequence[Server], node_ids: Mapping[str, str]) -> Itera
     for server in servers:
         facts = server.facts
         if facts.node_id and facts.node_id not in node_ids.values():
-            fix = f"Run `fairlead uninstall {server.host.target}` first."
+            fix = f"Run `fairlead fleet uninstall {server.host.target}` first."
             yield Failure(server, "fleet", f"The server has the identity of a node that is not in this fleet. {fix}")
         elif not facts.node_id and not facts.agent_state and facts.hostname in node_ids:
             fix = (

@@ -160,8 +160,8 @@ def _list_other_supplies(plan: Plan, images: ImageSupply, needs: ImageNeeds) -> 
             change = f"skip the images of Kubernetes {release}, which the fleet uses, because they need another bundle"
             plan.changes.setdefault(images.server.host.name, []).append(change)
             plan.notes.append(
-                f"The images of Kubernetes {release}, which the fleet uses, were not imported. Run `fairlead bundle "
-                f"create --kubernetes {release} --out FILE` and `fairlead bundle import FILE`."
+                f"The images of Kubernetes {release}, which the fleet uses, were not imported. Run `fairlead images "
+                f"bundle create --kubernetes {release} --out FILE` and `fairlead images bundle import FILE`."
             )
     return supplies
 
@@ -186,7 +186,7 @@ def _list_patched_supplies(plan: Plan, images: ImageSupply, access: FleetAccess)
             create = format_bundle_command(release, lost.values(), *options)
             plan.notes.append(
                 f"Cluster {get_short_name(item.name)} uses other patches than the bundle has. Run `{create}`, "
-                "then `fairlead bundle import bundle.tar`."
+                "then `fairlead images bundle import bundle.tar`."
             )
 
 

@@ -168,7 +168,7 @@ class ImageSupply:
             if missing := self.names - {entry.name for entry in self._opened.document.images}:
                 raise Invalid(
                     f"{self.bundle.location} is missing required images: {', '.join(sorted(missing))}.",
-                    f"Run `fairlead bundle create --kubernetes {self.release} --out FILE`.",
+                    f"Run `fairlead images bundle create --kubernetes {self.release} --out FILE`.",
                 )
             if isinstance(self.bundle.location, Path):
                 print_err(f"Verifying {self.bundle.location}…")

@@ -211,8 +211,8 @@ class Installation:
             if self.address not in ("", network.controller):
                 raise Refused(
                     f"The controller already has the address {network.controller}. Nothing was changed.",
-                    "Omit --address. To use another network, first run `fairlead uninstall --destroy-data` for the "
-                    "servers, which deletes any cluster, and delete the generated spec.",
+                    "Omit --address. To use another network, first run `fairlead fleet uninstall --destroy-data` for "
+                    "the servers, which deletes any cluster, and delete the generated spec.",
                 )
         else:
             checks.require_no_failures(checks.check_address([self.first], self.address or self.first.address))

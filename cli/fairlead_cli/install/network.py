@@ -171,7 +171,7 @@ def _validate_requests(servers: Sequence[Server], requested: Sequence[str], node
         if (current := node_addresses.get(owner.facts.node_id, address)) != address:
             raise Invalid(
                 f"{owner.host.name} is already a node with the address {current}.",
-                "To change the address, remove the node, run `fairlead uninstall` for it, and add it again.",
+                "To change the address, remove the node, run `fairlead fleet uninstall` for it, and add it again.",
             )
 
 

@@ -1,4 +1,4 @@
-"""Plans `fairlead uninstall`.
+"""Plans `fairlead fleet uninstall`.
 
 The agents remove the clusters, and SSH then removes the agents and the controller. A server that still runs components
 after its fleet has forgotten it is reset over SSH first.

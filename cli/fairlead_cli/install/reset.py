@@ -1,4 +1,4 @@
-"""Plans how `fairlead uninstall` removes Kubernetes from a server whose controller can no longer do that."""
+"""Plans how `fairlead fleet uninstall` removes Kubernetes from a server whose controller can no longer do that."""
 
 from __future__ import annotations
 

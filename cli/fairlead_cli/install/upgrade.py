@@ -98,7 +98,7 @@ def _upgrade_agents(plan: Plan, access: FleetAccess, report: ReportStatus) -> st
             report(f"wave {active[0].wave}, {get_short_name(active[0].node)}: {active[0].message}")
         return None if latest.state == agents_pb2.AGENT_UPGRADE_STATE_RUNNING else latest
 
-    advice = "Run `fairlead agents status` for details"
+    advice = "Run `fairlead fleet agents status` for details"
     wait = partial(
         wait_until,
         find_finished,

@@ -284,6 +284,7 @@ def verify_access(plan: Plan, servers: Sequence[Server], access: FleetAccess, re
     if not result.ok:
         raise StepError(
             f"cluster {access.cluster} exists, but kubectl cannot reach it: {result.last_message}",
-            f"Allow TCP port {API_SERVER_PORT} from this machine, and run the command again. Or use `fairlead tunnel`",
+            f"Allow TCP port {API_SERVER_PORT} from this machine, and run the command again. Or use `fairlead cluster "
+            "tunnel`",
         )
     return ", ".join(map(get_short_name, result.output.split()))

@@ -381,9 +381,9 @@ def check_agent(lab: Lab, node: str, image_source: ImageSource) -> str | None:
 
 
 def install_agent(lab: Lab, node: str, image_source: ImageSource, report: ReportStatus) -> str:
-    """Install the agent by running the join command from `fairlead token create` on a server."""
+    """Install the agent by running the join command from `fairlead node token create` on a server."""
     [agent] = image_source.get(image_sources.AGENT)
-    report("running the join command from `fairlead token create`")
+    report("running the join command from `fairlead node token create`")
     return install.ensure_agent(lab, node, agent.images[0], agent.ids)
 
 

@@ -81,7 +81,7 @@ def is_connected(node: dict[str, str]) -> bool:
 
 
 def start_agent(lab: Lab, node: str, image: str, image_ids: Set[str]) -> None:
-    """Write the node policy on a server and run the join command from `fairlead token create`.
+    """Write the node policy on a server and run the join command from `fairlead node token create`.
 
     An agent with a different image is replaced. That needs no token, because the node is already enrolled.
     """

@@ -11,14 +11,14 @@ from fairlead_cli.lab.host import machine
 from fairlead_cli.lab.images.image_source import MIN_ESTIMATE_SECONDS
 from fairlead_cli.lab.images.preparation import BuildEstimate
 from fairlead_cli.lab.images.selection import ImageSelection
-from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab
+from fairlead_cli.lab.names import AddonSet, Lab, LabImageOrigin
 from fairlead_cli.local_state import contexts
 from fairlead_cli.system import shipped_files
 
 
-def format_estimate_notice(origin: ImageOrigin, estimate: BuildEstimate) -> list[str]:
+def format_estimate_notice(origin: LabImageOrigin, estimate: BuildEstimate) -> list[str]:
     """Return the lines that announce a long build, or no lines if the images are ready soon."""
-    verb = "Building images from source" if origin is ImageOrigin.SOURCE else "Pulling and assembling images"
+    verb = "Building images from source" if origin is LabImageOrigin.SOURCE else "Pulling and assembling images"
     phases = {
         "before the cluster starts": estimate.initial.seconds,
         "for the add-ons while the cluster runs": estimate.total.seconds - estimate.initial.seconds,

@@ -62,7 +62,7 @@ class PodRuntime(StrEnum):
     CONTAINERD = "containerd"
 
 
-class ImageOrigin(StrEnum):
+class LabImageOrigin(StrEnum):
     """Where a lab gets the images that are not cached. `AUTO` is upstream if it is reachable, and otherwise source."""
 
     AUTO = "auto"

@@ -9,8 +9,8 @@ from fairlead_cli.lab.names import (
     DEFAULT_SERVERS,
     AddonSet,
     DockerVersion,
-    ImageOrigin,
     Lab,
+    LabImageOrigin,
     PodRuntime,
     SecurityProfile,
 )
@@ -193,15 +193,15 @@ def save_addons_deferred(lab: Lab, is_deferred: bool) -> None:
         lab.addons_deferred_marker.replace(lab.spec_changed_marker)
 
 
-def load_image_origin(name: str) -> ImageOrigin:
+def load_image_origin(name: str) -> LabImageOrigin:
     """Return the saved origin of the lab's images, or `AUTO` by default."""
     try:
-        return ImageOrigin(Lab(name).image_origin_file.read_text(encoding="ascii").strip())
+        return LabImageOrigin(Lab(name).image_origin_file.read_text(encoding="ascii").strip())
     except (OSError, ValueError):
-        return ImageOrigin.AUTO
+        return LabImageOrigin.AUTO
 
 
-def save_image_origin(lab: Lab, origin: ImageOrigin) -> None:
+def save_image_origin(lab: Lab, origin: LabImageOrigin) -> None:
     """Save the origin of the lab's images, so that a later run does not replace them when the network changes."""
     _write_setting(lab.image_origin_file, origin)
 

@@ -74,7 +74,10 @@ def list_templates(loss: Loss, situation: Situation) -> list[Step]:
     if loss is Loss.VOLUME:
         return [CommandStep(("volume", "ls")), CommandStep(("volume", "restore", "CLAIM"))]
     if loss is Loss.OBJECTS:
-        return [CommandStep(("snapshot", "ls", "CLUSTER")), CommandStep(("snapshot", "restore", "SNAPSHOT"))]
+        return [
+            CommandStep(("backup", "snapshot", "ls", "CLUSTER")),
+            CommandStep(("backup", "snapshot", "restore", "SNAPSHOT")),
+        ]
     if loss is Loss.SERVER:
         lost = list_failed_nodes(situation.nodes)
         node = lost[0] if len(lost) == 1 else "NODE"
@@ -129,7 +132,7 @@ def list_snapshot_choices(listing: snapshots_pb2.ListSnapshotsResponse, now: flo
         name = get_short_name(snapshot.name)
         verified = "verified" if snapshot.HasField("verification") else "not verified"
         notes = (format_time_ago(snapshot.create_time, now), snapshot.kind, verified, format_places(copies))
-        choices.append(Choice(f"{name} ({', '.join(filter(None, notes))})", ("snapshot", "restore", name)))
+        choices.append(Choice(f"{name} ({', '.join(filter(None, notes))})", ("backup", "snapshot", "restore", name)))
     return choices[:MAX_BACKUPS]
 
 
@@ -162,11 +165,11 @@ def list_rebuild_choices(situation: Situation) -> list[Choice]:
 
 def build_takeover(host: str) -> Choice:
     """Return the choice that moves the controller to a surviving server. That command prints the next steps."""
-    return Choice(TITLES[Loss.CONTROLLER], ("controller", "--host", host, "restore"))
+    return Choice(TITLES[Loss.CONTROLLER], ("fleet", "controller", "--host", host, "restore"))
 
 
 def build_controller_restore(host: str, origin: str, options: Mapping[str, str]) -> Choice:
     """Return the first step after the loss of all servers. Options without a value are omitted."""
     words = [word for option, value in options.items() if value for word in (option, value)]
-    command = ("controller", "--host", host, "restore", "--from", origin, *words)
+    command = ("fleet", "controller", "--host", host, "restore", "--from", origin, *words)
     return Choice(TITLES[Loss.EVERYTHING], command, [CommandStep(("cluster", "rebuild", "CLUSTER"))])

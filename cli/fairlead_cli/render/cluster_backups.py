@@ -57,10 +57,10 @@ def format_restore_summary(cluster: clusters_pb2.Cluster) -> str:
         return f"{describe_change(operation)} is in {describe_current_phase(operation) or 'progress'}."
     if not operation.restore.awaits_confirmation:
         return ""
-    undo = f", or `fairlead snapshot undo {name}` to return to it" if has_state_to_return_to(cluster) else ""
+    undo = f", or `fairlead backup snapshot undo {name}` to return to it" if has_state_to_return_to(cluster) else ""
     return (
         f"{describe_change(operation)} is complete and awaits confirmation.\n"
-        f"  → Run `fairlead snapshot confirm {name}` to delete the previous etcd data{undo}."
+        f"  → Run `fairlead backup snapshot confirm {name}` to delete the previous etcd data{undo}."
     )
 
 

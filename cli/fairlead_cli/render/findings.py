@@ -13,7 +13,7 @@ from fairlead_wire.display.formatting import get_short_name
 ERROR = nodes_pb2.SEVERITY_ERROR
 WARNING = nodes_pb2.SEVERITY_WARNING
 _SEVERITY_STYLES = {ERROR: ("error", "red"), WARNING: ("warning", "yellow")}
-NO_NODES = "No nodes found. Run `fairlead token create` to get a join command, then run that command on a server."
+NO_NODES = "No nodes found. Run `fairlead node token create` to get a join command, then run that command on a server."
 
 _FindingText: TypeAlias = "tuple[nodes_pb2.Severity.ValueType, str, str, str]"
 """The severity, check, reason and remedy of a finding."""

@@ -59,8 +59,8 @@ def _format_own_images_warning(images: Iterable[images_pb2.MissingImage], progra
     ]
     return [
         *(colorize(line, "yellow") for line in lines),
-        f"Nodes cannot pull these Fairlead images from a public registry. Run `{program} bundle import FILE` to add "
-        "them to the fleet's registry first.",
+        f"Nodes cannot pull these Fairlead images from a public registry. Run `{program} images bundle import FILE` to "
+        "add them to the fleet's registry first.",
     ]
 
 

@@ -20,7 +20,7 @@ from fairlead_wire.display.formatting import (
 from fairlead_wire.protocol.usage import Disk, group_disks
 
 KEY_DIGITS = 16  # hex digits of a fingerprint (64 bits)
-NO_NODES = "No nodes found. Run `fairlead token create` to get a join command, then run that command on a server."
+NO_NODES = "No nodes found. Run `fairlead node token create` to get a join command, then run that command on a server."
 
 
 def format_nodes_table(nodes: Sequence[nodes_pb2.Node], now: float, wide: bool = False) -> str:
@@ -146,7 +146,7 @@ def _format_free_space(usage: nodes_pb2.Usage) -> str:
 def format_tokens_table(tokens: Sequence[nodes_pb2.Token], now: float) -> str:
     """Format the table of join tokens, or a hint if there is no token."""
     if not tokens:
-        return "No join tokens found. Run `fairlead token create` to create one."
+        return "No join tokens found. Run `fairlead node token create` to create one."
     headers = ("ID", "CLUSTER", "LABELS", "CREATED", "EXPIRES", "USES LEFT", "USED BY", "CREATOR")
     rows = [
         (

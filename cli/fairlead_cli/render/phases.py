@@ -43,7 +43,7 @@ def format_pause(operation: operations_pb2.Operation) -> str:
     """Format the phase in which a rolling operation is paused, and the commands that end the pause."""
     lines = [format_rolling_summary(operation), operation.rolling.next_step]
     if get_running_phase(operation) == AWAIT_DROP:
-        command = f"fairlead certs dependents {get_short_name(operation.cluster)}"
+        command = f"fairlead cluster certs dependents {get_short_name(operation.cluster)}"
         lines.insert(1, f"Run `{command}` to see what still depends on the old keys.")
     return "\n  → ".join(lines)
 

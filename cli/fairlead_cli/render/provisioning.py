@@ -1,7 +1,7 @@
 """Generates the first-boot configuration (user data) with which a new server joins the fleet.
 
 Every format installs the same two files. One is a script that only root can read, with the join command from `fairlead
-token create`. The other is a systemd unit that runs the script at each boot until the agent is running.
+node token create`. The other is a systemd unit that runs the script at each boot until the agent is running.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class ProvisioningFormat(StrEnum):
 
 
 def render_first_boot_config(config_format: ProvisioningFormat, join: str, proxy: ProxySettings | None = None) -> str:
-    """Render the first-boot configuration that runs `join`, the command that `fairlead token create` prints."""
+    """Render the first-boot configuration that runs `join`, the command that `fairlead node token create` prints."""
     packages = (shipped_files.INSTALL / "packages.sh").read_text("utf-8")
     script = fill_template(
         shipped_files.JOIN.read_text("utf-8"),

@@ -54,16 +54,18 @@ def format_completion(
         sections.append(
             f"These unreachable nodes have left the cluster: {', '.join(details.lost_nodes)}.\n"
             "A node that reconnects is cleaned up and becomes a free node. If a server is permanently lost, run\n"
-            f"`{program} node forget NODE`, and add a new server with `{program} token create`."
+            f"`{program} node forget NODE`, and add a new server with `{program} node token create`."
         )
     if details.awaits_confirmation:
         lines = [
             "Check the cluster, then run:",
-            f"  {program} snapshot confirm {cluster}  # keep this state and delete the previous etcd data",
+            f"  {program} backup snapshot confirm {cluster}  # keep this state and delete the previous etcd data",
         ]
         if details.undo_snapshot and not is_recovery:
             undo_snapshot = get_short_name(details.undo_snapshot)
-            lines.append(f"  {program} snapshot undo {cluster}     # or return to the previous state ({undo_snapshot})")
+            lines.append(
+                f"  {program} backup snapshot undo {cluster}     # or return to the previous state ({undo_snapshot})"
+            )
         sections.append("\n".join(lines))
     return "\n\n".join(sections)
 

@@ -8,7 +8,7 @@ from fairlead.api.v1 import snapshots_pb2
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_size, format_time_ago, get_short_name
 
-NO_SNAPSHOTS = "No etcd snapshots found. Run `fairlead snapshot create CLUSTER` to create one."
+NO_SNAPSHOTS = "No etcd snapshots found. Run `fairlead backup snapshot create CLUSTER` to create one."
 _HEADERS = ("NAME", "NODE", "CREATED", "KIND", "COPIES", "VERIFIED", "OBJECTS", "REVISION", "SIZE")
 _WIDE_HEADERS = ("KEYS", "KUBERNETES", "ETCD", "HASH", "SHA-256")
 _PLACES = {"controller": "on the controller", "s3": "in S3"}

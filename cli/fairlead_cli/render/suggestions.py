@@ -1,8 +1,9 @@
-"""Removes destructive commands and options from "Did you mean" suggestions, which users copy in a hurry."""
+"""Keeps "Did you mean" suggestions, which users copy in a hurry, to harmless commands in their visible spelling."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Any
 
 from fairlead_wire.util.pasted_secrets import is_secret_option
@@ -37,15 +38,18 @@ _EXTRA_ARGUMENT = "Got unexpected extra argument"
 _SUGGESTION = re.compile(r"\. Did you mean (?P<commands>'.*')\?$")
 
 
-def format_usage_error(error: Any) -> str:
-    """Return typer's message for a usage error, without harmful suggestions or a password."""
+def format_usage_error(error: Any, visible_spellings: Mapping[str, str]) -> str:
+    """Return typer's message for a usage error, without harmful suggestions or a password.
+
+    `visible_spellings` has the replacements of hidden commands. Other hidden commands are not suggested.
+    """
     suggestions = getattr(error, "possibilities", None)
     if suggestions:
         error.possibilities = [option for option in suggestions if option not in _FORCING_OPTIONS]
     message: str = error.format_message()
     if message.startswith(_EXTRA_ARGUMENT) and _reads_secret(error.ctx.command):
         return f"{_EXTRA_ARGUMENT}. The value is not shown, because it can be a password or key. Pass those in a file."
-    return _SUGGESTION.sub(_keep_harmless_suggestions, message)
+    return _SUGGESTION.sub(lambda match: _rewrite_suggestions(match, error.ctx.command, visible_spellings), message)
 
 
 def _reads_secret(command: Any) -> bool:
@@ -53,7 +57,10 @@ def _reads_secret(command: Any) -> bool:
     return any(is_secret_option(option) for parameter in command.params for option in parameter.opts)
 
 
-def _keep_harmless_suggestions(match: re.Match[str]) -> str:
-    """Rewrite a "Did you mean" sentence without the destructive commands."""
-    harmless = [command for command in match["commands"].split(", ") if command.strip("'") not in DESTRUCTIVE_COMMANDS]
-    return f". Did you mean {', '.join(harmless)}?" if harmless else "."
+def _rewrite_suggestions(match: re.Match[str], group: Any, visible_spellings: Mapping[str, str]) -> str:
+    """Rewrite a "Did you mean" sentence about a Click group's subcommands, without destructive or hidden ones."""
+    names = (quoted.strip("'") for quoted in match["commands"].split(", "))
+    harmless = (name for name in names if name not in DESTRUCTIVE_COMMANDS)
+    spellings = [visible_spellings.get(name) if group.commands[name].hidden else name for name in harmless]
+    suggestions = ", ".join(f"'{spelling}'" for spelling in spellings if spelling)
+    return f". Did you mean {suggestions}?" if suggestions else "."

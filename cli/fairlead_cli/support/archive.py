@@ -39,7 +39,8 @@ def _render_redacted_files(diagnostics: Diagnostics) -> Iterator[tuple[str, str]
     gaps = "\n".join(f"- {redactor.redact_text(gap)}" for gap in diagnostics.gaps) or "Nothing."
     yield (
         "README.txt",
-        f"Created by `fairlead support`. {REMOVED} marks a redacted secret.\n\n{CAUTION}\n\nNot collected:\n{gaps}\n",
+        f"Created by `fairlead fleet support`. {REMOVED} marks a redacted secret.\n\n{CAUTION}\n\nNot "
+        f"collected:\n{gaps}\n",
     )
     for path, document in sorted(diagnostics.documents.items()):
         redacted = redactor.redact_document(document)

@@ -1,1 +1,1 @@
-"""The screens of `fairlead top`."""
+"""The screens of `fairlead fleet top`."""

@@ -1,4 +1,4 @@
-"""The main screen of `fairlead top`: current problems and a table of all nodes."""
+"""The main screen of `fairlead fleet top`: current problems and a table of all nodes."""
 
 from __future__ import annotations
 
@@ -203,12 +203,12 @@ def _describe_progress(change: fleet_pb2.Change) -> str:
 
 
 class TopApp(App[FairleadError]):
-    """The Textual application of `fairlead top`.
+    """The Textual application of `fairlead fleet top`.
 
     It exits with the fatal error, or with None.
     """
 
-    TITLE = "fairlead top"
+    TITLE = "fairlead fleet top"
     ENABLE_COMMAND_PALETTE = False
     CSS = """
     Screen { overflow: hidden; }

@@ -1,4 +1,4 @@
-"""The detail screens of `fairlead top`: a node with its components, and a component's log."""
+"""The detail screens of `fairlead fleet top`: a node with its components, and a component's log."""
 
 from __future__ import annotations
 

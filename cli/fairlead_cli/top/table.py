@@ -1,4 +1,4 @@
-"""The table that the screens of `fairlead top` use."""
+"""The table that the screens of `fairlead fleet top` use."""
 
 from __future__ import annotations
 

@@ -226,7 +226,7 @@ async def _list_advice(client: Client, cluster: str, options: UpdateOptions) -> 
         advice.append(Advice("fairlead", reason, _format_upgrade_command(options.origin)))
     elif old := [node for node in nodes if parse_version(node.agent_version) < parse_version(controller)]:
         reason = f"These agents are older than the controller: {', '.join(get_short_name(node.name) for node in old)}."
-        advice.append(Advice("agents", reason, f"{options.program} agents upgrade"))
+        advice.append(Advice("agents", reason, f"{options.program} fleet agents upgrade"))
     if rebooting := [get_short_name(node.name) for node in nodes if node.reboot_required and not node.leaving]:
         reason = f"These servers require a reboot: {', '.join(rebooting)}."
         advice.append(Advice("reboot", reason, f"{options.program} node reboot --cluster {cluster} --if-required"))

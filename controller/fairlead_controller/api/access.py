@@ -382,7 +382,7 @@ def _describe_required_role(allowed: frozenset[Role], caller: Principal) -> str:
         return "Run `fairlead status` to see your tenant. Only a fleet admin can grant access beyond it."
     user_roles = [role for role in USER_ROLES if role in allowed]
     if user_roles:
-        return f"Run `fairlead context use NAME` to switch to a context with the {user_roles[0]} role."
+        return f"Run `fairlead user context use NAME` to switch to a context with the {user_roles[0]} role."
     if Role.AGENT in allowed:
         return "Only agents can call this method."
     return "This method is not available on this port."

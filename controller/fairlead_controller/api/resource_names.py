@@ -23,10 +23,10 @@ _LIST_COMMANDS = {
     SESSIONS: "fairlead web ls",
     CLUSTERS: "fairlead cluster ls",
     NODES: "fairlead node ls",
-    TOKENS: "fairlead token ls",
-    OPERATIONS: "fairlead events",
-    SNAPSHOTS: "fairlead snapshot ls CLUSTER",
-    REGISTRIES: "fairlead registry ls",
+    TOKENS: "fairlead node token ls",
+    OPERATIONS: "fairlead cluster events",
+    SNAPSHOTS: "fairlead backup snapshot ls CLUSTER",
+    REGISTRIES: "fairlead images registry ls",
 }
 _IRREGULAR_SINGULARS = {REGISTRIES: "registry"}
 

@@ -216,6 +216,6 @@ def build_read_error(record: SnapshotRecord, problems: list[CopyProblem]) -> Fai
         return build_not_found_error(record.name, details)
     return Refused(
         f"Snapshot {record.name} has no intact copy. {details}",
-        f"Run `fairlead snapshot ls {record.cluster}` to choose another snapshot.",
+        f"Run `fairlead backup snapshot ls {record.cluster}` to choose another snapshot.",
         reason=Reason.SNAPSHOT_DAMAGED,
     )

@@ -29,7 +29,7 @@ MAX_SNAPSHOT_BYTES = 16 << 30
 TRAILER_BYTES = hashlib.sha256().digest_size
 """etcd appends the SHA-256 of the database to a snapshot."""
 _CONTROLLER_COPY = SnapshotCopy(CopyLocation.CONTROLLER)
-_SOURCE_HINT = "Use a complete, uncompressed file from `fairlead snapshot export` or `etcdctl snapshot save`."
+_SOURCE_HINT = "Use a complete, uncompressed file from `fairlead backup snapshot export` or `etcdctl snapshot save`."
 
 
 @dataclass(frozen=True)

@@ -192,7 +192,7 @@ class SnapshotManager:
         if name and parse_cluster_name(name) not in ("", target.name):
             raise Invalid(
                 f"Snapshot {name} does not belong to cluster {target.name}.",
-                f"Run `fairlead snapshot ls {target.name}` to list its snapshots.",
+                f"Run `fairlead backup snapshot ls {target.name}` to list its snapshots.",
                 reason=Reason.SNAPSHOT_INCOMPATIBLE,
             )
         record = await self.find(name) if name else find_newest_snapshot(await self._records.read_state(target.name))
@@ -238,7 +238,7 @@ class SnapshotManager:
             message = f"Snapshot {record.name} could not be copied off node {record.node}."
             if reason:
                 raise Unreachable(message, reason)
-            raise Refused(message, f"Run `fairlead snapshot ls {record.cluster}` to check its copies.")
+            raise Refused(message, f"Run `fairlead backup snapshot ls {record.cluster}` to check its copies.")
 
     async def _wait_for_replica(self, record: SnapshotRecord) -> bool:
         """Wait for the attempts to write a snapshot's replica, and return whether two servers store the snapshot."""

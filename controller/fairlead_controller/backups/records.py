@@ -232,7 +232,7 @@ def build_not_found_error(name: str, detail: str = "") -> Missing:
     """Return the error for a snapshot that does not exist."""
     return Missing(
         f"Snapshot {name[:100]!r} not found. {detail}".strip(),
-        "Run `fairlead snapshot ls CLUSTER` to list snapshots.",
+        "Run `fairlead backup snapshot ls CLUSTER` to list snapshots.",
         reason=Reason.SNAPSHOT_NOT_FOUND,
     )
 
@@ -288,7 +288,7 @@ def _require_unused(state: BackupState, record: SnapshotRecord) -> None:
     if record.name in state.restore_names:
         raise Refused(
             f"Snapshot {record.name} cannot be deleted, because a restore of cluster {record.cluster} needs it.",
-            f"When the restore has finished, run `fairlead snapshot confirm {record.cluster}` and try again.",
+            f"When the restore has finished, run `fairlead backup snapshot confirm {record.cluster}` and try again.",
             reason=Reason.SNAPSHOT_IN_USE,
         )
     if record.name in state.upgrade_names:

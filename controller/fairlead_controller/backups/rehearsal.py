@@ -116,7 +116,7 @@ class Rehearser:
             raise Refused(
                 f"The rehearsal requires images that are missing: {', '.join(image for image, _ in failures)}. "
                 f"{failures[0][1]}",
-                f"Run `fairlead bundle import FILE` with a bundle that contains Kubernetes {version}.",
+                f"Run `fairlead images bundle import FILE` with a bundle that contains Kubernetes {version}.",
                 reason=Reason.IMAGE_NOT_PULLED,
             )
 

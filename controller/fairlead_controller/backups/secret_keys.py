@@ -103,18 +103,18 @@ def parse_keys(content: bytes) -> tuple[KeyVersion, ...]:
     if not 0 < len(keys) <= MAX_KEYS or any(compute_key_id(secret) != key_id for key_id, secret in keys.items()):
         raise Invalid(
             "The key file is damaged or was not written by Fairlead. Nothing was imported.",
-            "Use an unchanged file from `fairlead snapshot export --keys-out FILE`.",
+            "Use an unchanged file from `fairlead backup snapshot export --keys-out FILE`.",
         )
     return tuple(KeyVersion(key_id, key_id.encode(), secret) for key_id, secret in keys.items())
 
 
 def build_missing_keys_error(record: SnapshotRecord, keys: SnapshotKeys, verb: str) -> Refused:
     """Return the error for a snapshot whose Secrets cannot be decrypted. `verb` is like "restore"."""
-    advice = f" If the key is no longer in use, `fairlead snapshot verify {record.name}` confirms that."
+    advice = f" If the key is no longer in use, `fairlead backup snapshot verify {record.name}` confirms that."
     return Refused(
         f"Cannot {verb} snapshot {record.name}: its Secrets are encrypted with key {', '.join(keys.missing_ids[:5])}, "
         f"which the controller does not have for cluster {record.cluster}. Nothing was changed.",
-        "Export the snapshot with `--keys-out KEYS` where it was created, and run `fairlead snapshot import FILE "
-        f"--keys KEYS --cluster {record.cluster}`.{'' if verb == 'verify' else advice}",
+        "Export the snapshot with `--keys-out KEYS` where it was created, and run `fairlead backup snapshot import "
+        f"FILE --keys KEYS --cluster {record.cluster}`.{'' if verb == 'verify' else advice}",
         reason=Reason.SNAPSHOT_KEY_MISSING,
     )

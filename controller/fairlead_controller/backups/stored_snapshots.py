@@ -71,7 +71,7 @@ class StoredSnapshots:
         except Missing:
             raise Missing(
                 f"The copy of snapshot {record.name} at {self._objects.locate(name)} does not exist.",
-                "Run `fairlead snapshot ls` and choose another snapshot.",
+                "Run `fairlead backup snapshot ls` and choose another snapshot.",
                 reason=Reason.SNAPSHOT_NOT_FOUND,
             ) from None
 
@@ -139,7 +139,7 @@ def _build_object_name(snapshot: str, suffix: str) -> str:
     if not parse_cluster_name(snapshot):
         raise Invalid(
             f"{snapshot!r} is not a valid snapshot name.",
-            "Run `fairlead snapshot ls` to list the snapshots.",
+            "Run `fairlead backup snapshot ls` to list the snapshots.",
             reason=Reason.RESOURCE_NAME_INVALID,
         )
     return f"{SNAPSHOTS_DIR}/{snapshot}{suffix}"
@@ -153,6 +153,6 @@ def _verify_content(record: SnapshotRecord, chunks: AsyncIterator[bytes]) -> Chu
 def _build_damaged_error(snapshot: str, cause: str) -> Invalid:
     return Invalid(
         f"The copy of snapshot {snapshot} is damaged: {cause}.",
-        "Run `fairlead snapshot ls` and choose another snapshot.",
+        "Run `fairlead backup snapshot ls` and choose another snapshot.",
         reason=Reason.SNAPSHOT_DAMAGED,
     )

@@ -121,14 +121,14 @@ class SnapshotVerifier:
         if state.cluster is None:
             raise Refused(
                 f"Snapshot {record.name} cannot be verified, because cluster {record.cluster} has been deleted.",
-                f"Create the cluster again, or run `fairlead snapshot export {record.name} --out FILE`.",
+                f"Create the cluster again, or run `fairlead backup snapshot export {record.name} --out FILE`.",
                 reason=Reason.CLUSTER_NOT_FOUND,
             )
         if state.is_from_later_minor(record):
             raise Refused(
                 f"Snapshot {record.name} cannot be verified, because it is from Kubernetes "
                 f"{record.kubernetes_version} and cluster {record.cluster} runs an earlier minor version.",
-                f"Run `fairlead rehearse -f FILE --snapshot {record.name}` with a spec for that version.",
+                f"Run `fairlead cluster rehearse -f FILE --snapshot {record.name}` with a spec for that version.",
                 reason=Reason.SNAPSHOT_INCOMPATIBLE,
             )
         members = await list_connected_members(self._deps, require_running_cluster(record.cluster, state))

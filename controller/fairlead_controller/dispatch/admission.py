@@ -26,7 +26,7 @@ RENAME_HINT = (
     "rename the server with `hostnamectl set-hostname NAME`. If the renamed server does not join automatically, "
     f"{RECREATE_AGENT_HINT}"
 )
-REJOIN_HINT = "Run `fairlead token create`, then run the printed join command on the server."
+REJOIN_HINT = "Run `fairlead node token create`, then run the printed join command on the server."
 
 
 @dataclass(frozen=True)

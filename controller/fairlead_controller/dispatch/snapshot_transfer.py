@@ -29,7 +29,9 @@ class SnapshotTransferService(snapshots_pb2_grpc.SnapshotTransferServiceServicer
         """Stream a snapshot. A snapshot contains the cluster's Secrets, so other nodes are denied."""
         node, cluster = await authenticate_node(context, self._store), parse_cluster_name(request.name)
         if not cluster:
-            raise Invalid(f"Invalid snapshot name {request.name[:80]!r}.", "Run `fairlead snapshot ls` to list names.")
+            raise Invalid(
+                f"Invalid snapshot name {request.name[:80]!r}.", "Run `fairlead backup snapshot ls` to list names."
+            )
         if not await self._store.read(lambda repositories: _is_control_plane(repositories, node.id, cluster)):
             raise Denied(
                 f"Node {node.name} cannot download snapshot {request.name[:80]!r}, because it is not a control plane "

@@ -13,7 +13,7 @@ from fairlead_wire.reasons import Reason
 from fairlead_wire.security.fleet_trust import read_issuer_id
 from fairlead_wire.security.identity import Principal, Role, hash_public_key, parse_principal
 
-ENROLL_AGAIN_HINT = "Enroll the server again with a new join command from `fairlead token create`."
+ENROLL_AGAIN_HINT = "Enroll the server again with a new join command from `fairlead node token create`."
 
 
 def get_peer_certificate(context: Any) -> x509.Certificate | None:

@@ -32,7 +32,7 @@ T = TypeVar("T")
 THREAD_COUNT = 4
 # The space to keep free. The database is on the same disk, and the controller cannot work if it is full.
 RESERVED_BYTES = 128 * 1024 * 1024
-RESEND_HINT = "Upload the blob again. If it is from a bundle, check the bundle with `fairlead bundle verify`."
+RESEND_HINT = "Upload the blob again. If it is from a bundle, check the bundle with `fairlead images bundle verify`."
 
 
 class Reserve(Protocol):

@@ -39,7 +39,7 @@ def _read_layer_packages(path: Path) -> tuple[DebianPackage, ...] | None:
     except tarfile.TarError as error:
         raise Invalid(
             f"Cannot read the Debian packages in image layer sha256:{path.parent.name}: {error}.",
-            "Run `fairlead bundle import FILE` with a new bundle, and apply the cluster's spec.",
+            "Run `fairlead images bundle import FILE` with a new bundle, and apply the cluster's spec.",
         ) from error
     return None
 

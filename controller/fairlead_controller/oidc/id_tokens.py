@@ -76,6 +76,6 @@ def _decode(token: str, keys: Sequence[JsonWebKey], settings: SsoSettings) -> Ma
 def _build_invalid_token_error(cause: str) -> Denied:
     return Denied(
         f"The provider's ID token is not valid: {cause}.",
-        "Ask a fleet admin to check `fairlead sso show` and the clocks of the controller and the provider.",
+        "Ask a fleet admin to check `fairlead user sso show` and the clocks of the controller and the provider.",
         reason=Reason.SSO_LOGIN_FAILED,
     )

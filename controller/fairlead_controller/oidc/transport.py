@@ -54,7 +54,7 @@ class Transport:
         except urllib3.exceptions.SSLError as error:
             raise build_provider_error(
                 f"The TLS connection to {url} failed: {quote_text(error)}.",
-                "If the provider has a private CA, a fleet admin must pass it to `fairlead sso set --ca-file`.",
+                "If the provider has a private CA, a fleet admin must pass it to `fairlead user sso set --ca-file`.",
             ) from None
         except urllib3.exceptions.NewConnectionError as error:
             cause = getattr(error.__cause__, "strerror", "") or error

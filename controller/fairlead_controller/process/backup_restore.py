@@ -79,7 +79,7 @@ class RestoreResult:
                 days = math.ceil((token.expires_at - token.created_at) / 86_400)
                 yield (
                     f"Warning: The autoscaler of pool {token.pool} cannot add servers with join token {token.id}. Run "
-                    f"`fairlead token create --cluster {token.cluster} --pool {token.pool}` with "
+                    f"`fairlead node token create --cluster {token.cluster} --pool {token.pool}` with "
                     f"`--count {token.count} --ttl {days}d`, and put the new join command into its user data."
                 )
 

@@ -127,7 +127,7 @@ class ImageSync:
             _log.error(
                 "some image blobs in S3 are missing or damaged",
                 blobs=len(unreadable),
-                next_step="Run `fairlead bundle import` with the bundles that `fairlead status` names.",
+                next_step="Run `fairlead images bundle import` with the bundles that `fairlead status` names.",
             )
 
     def _plan_merge(self, state: _SyncState, local: ImageIndex, remote: ImageIndex) -> TagMerge:

@@ -28,7 +28,7 @@ from fairlead_wire.security.ca_bundle import MAX_CA_FILE_BYTES, normalize_ca_fil
 from fairlead_wire.security.s3_credentials import read_credentials_file
 
 _IMPORT_HINT = (
-    "After the controller starts, run `fairlead bundle import` with the bundles that `fairlead status` names."
+    "After the controller starts, run `fairlead images bundle import` with the bundles that `fairlead status` names."
 )
 
 

@@ -202,6 +202,7 @@ async def _restore_images(
     except FairleadError as error:
         raise Refused(
             f"The database was restored, but not the images. {error.message}",
-            f"{error.next_step} Then run this command again, or start the controller and run `fairlead bundle import`.",
+            f"{error.next_step} Then run this command again, or start the controller and run `fairlead images bundle "
+            "import`.",
             reason=error.reason,
         ) from None

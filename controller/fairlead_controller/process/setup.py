@@ -110,7 +110,8 @@ async def issue_user_context(
     """Issue a certificate for a user or program and write its context file. Works while the controller runs."""
     if request.principal.role is Role.AGENT:
         raise Denied(
-            "Agent certificates are issued only through enrollment.", "Run `fairlead token create` to enroll a server."
+            "Agent certificates are issued only through enrollment.",
+            "Run `fairlead node token create` to enroll a server.",
         )
     store = opening.open_shared(opening.DatabaseLocation(data_dir, url_file), key)
     try:

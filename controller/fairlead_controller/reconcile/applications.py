@@ -118,7 +118,7 @@ class ApplicationMonitor:
         reporters = [node for node in control_planes if node.name in capable]
         if not reporters and any(node.id in connected for node in control_planes):
             message = "The agents of the control plane nodes are too old to report applications."
-            raise Refused(message, "Run `fairlead agents upgrade`.", reason=Reason.AGENT_TOO_OLD)
+            raise Refused(message, "Run `fairlead fleet agents upgrade`.", reason=Reason.AGENT_TOO_OLD)
         report = await self._summarize(reporters, watch, replace(request, sockets=watch.sockets))
         now = asyncio.get_running_loop().time()
         if request.focus or now - watch.cleared_at >= PORT_RECHECK_SECONDS:

@@ -100,7 +100,7 @@ def update_phased_operation(
         if problem:
             error = (
                 f"The data was restored, but the cluster does not work yet: {problem}. Run "
-                f"`fairlead why {operation.cluster}`, or `fairlead snapshot undo {operation.cluster}`"
+                f"`fairlead why {operation.cluster}`, or `fairlead backup snapshot undo {operation.cluster}`"
             )
             ended = replace(operation, state=OperationState.FAILED, error=error)
         else:

@@ -63,7 +63,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         "proxy": (
             "HTTP proxy for the outbound requests of the ACME issuer and the API server, such as to OIDC providers and "
             "to webhooks outside the cluster. A change causes a rolling update of the API servers. For image pulls, "
-            "use `fairlead proxy set`."
+            "use `fairlead images proxy set`."
         ),
         "backups": (
             "Scheduled etcd snapshots (backups). Enabled by default. Each snapshot is verified, and is copied to the "

@@ -26,6 +26,11 @@ from fairlead_wire.reasons import Reason
 from fairlead_wire.util.storable_text import clean_text, describe_unstorable
 
 NEXT_STEP = "Fix the file and run the command again. Nothing was changed."
+_MANIFEST_NEXT_STEP = (
+    "Run `kubectl apply -f FILE` after `fairlead kubeconfig --merge`, or add the file to `spec.manifests` in "
+    "cluster.yaml. Nothing was changed."
+)
+_TOP_LEVEL_KIND = re.compile(r"""^kind: +["']?([A-Za-z0-9]{1,63})\b""", re.MULTILINE)
 
 
 def parse_spec(
@@ -56,6 +61,9 @@ def parse_fields(spec_yaml: str, file_name: str) -> ClusterSpec:
 
 def _load_content(spec_yaml: str, files: Mapping[str, str], file_name: str) -> tuple[Any, LineIndex]:
     """Return the top-level mapping of a spec with its line numbers, or raise `Invalid`."""
+    if kind := _find_manifest_kind(spec_yaml):
+        problem = Problem(file_name, f"the file is a Kubernetes manifest ({kind}), not a cluster spec.")
+        raise Invalid(f"{file_name} has 1 problem.", _MANIFEST_NEXT_STEP, [problem], Reason.SPEC_INVALID)
     try:
         content, lines = load_yaml_with_lines(spec_yaml, file_name)
     except UnsupportedYamlError as error:
@@ -71,6 +79,13 @@ def _load_content(spec_yaml: str, files: Mapping[str, str], file_name: str) -> t
     if problems:
         raise _build_invalid_error(file_name, problems)
     return content, lines
+
+
+def _find_manifest_kind(text: str) -> str:
+    """Return the first kind in a file of Kubernetes objects, or "" if the file could be meant as a cluster spec."""
+    kinds = _TOP_LEVEL_KIND.findall(text)
+    is_manifest = kinds and "fairlead/v" not in text.lower() and "cluster" not in map(str.lower, kinds)
+    return str(kinds[0]) if is_manifest else ""
 
 
 def normalize_zone_files(spec: ClusterSpec, files: Mapping[str, str]) -> dict[str, str]:

@@ -107,7 +107,7 @@ class ClusterAccess:
         if Capability.VOLUMES not in node.facts.capabilities:
             raise Refused(
                 f"The agent on {name} is too old for volume operations.",
-                "Run `fairlead agents upgrade`.",
+                "Run `fairlead fleet agents upgrade`.",
                 reason=Reason.AGENT_TOO_OLD,
             )
         return node

@@ -90,7 +90,7 @@ class PhaseRunner:
         if not result.exists:
             raise Refused(
                 f"The agent on {node} is too old to create an empty volume.",
-                "Run `fairlead agents upgrade`.",
+                "Run `fairlead fleet agents upgrade`.",
                 reason=Reason.AGENT_TOO_OLD,
             )
         return operation

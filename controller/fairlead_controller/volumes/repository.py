@@ -123,7 +123,7 @@ class ResticRepository:
         if skips_damaged and not can_update:
             raise Refused(
                 f"The agent on {node} is too old to skip damaged files.",
-                "Run `fairlead agents upgrade`.",
+                "Run `fairlead fleet agents upgrade`.",
                 reason=Reason.AGENT_TOO_OLD,
             )
         if await self.access.has_directory(node, volume, copy):

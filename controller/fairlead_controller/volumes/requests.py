@@ -227,7 +227,7 @@ class VolumePlanner:
             if any(generations):  # the new directory would look older than the one that it replaces
                 raise Refused(
                     f"The agent on {node} is too old to receive volume {operations[0].claim}.",
-                    "Run `fairlead agents upgrade`.",
+                    "Run `fairlead fleet agents upgrade`.",
                     reason=Reason.AGENT_TOO_OLD,
                 )
             generation = 0

@@ -18,7 +18,7 @@ TAIL_LINES = 500
 _POD_LABEL, _NAMESPACE_LABEL, _CONTAINER_LABEL = (
     f"io.kubernetes.{key}" for key in ("pod.name", "pod.namespace", "container.name")
 )
-_OLD_AGENT_MESSAGE = "The agent on this node is too old to read pod logs. Run `fairlead agents upgrade`."
+_OLD_AGENT_MESSAGE = "The agent on this node is too old to read pod logs. Run `fairlead fleet agents upgrade`."
 _MACROS = load_macros("node")
 
 

@@ -93,7 +93,7 @@ class SessionAuthenticator:
             or session.kind is not kind
             or not session.is_valid(self._deps.clock.now())
         ):
-            command = "fairlead metrics token" if kind is SessionKind.METRICS else "fairlead web"
+            command = "fairlead fleet metrics token" if kind is SessionKind.METRICS else "fairlead web"
             raise Unidentified(
                 "The session or token is invalid or has expired.", f"Run `{command}` to create a new one."
             )

@@ -28,7 +28,7 @@ class _Client(Services[Way]):
     ) -> None:
         """Create a client for the controller of a context.
 
-        `context` is a name from `fairlead context ls`, the path of a context file, or a `Context`. The default is
+        `context` is a name from `fairlead user context ls`, the path of a context file, or a `Context`. The default is
         $FAIRLEAD_CONTEXT, $FAIRLEAD_CREDENTIAL or else the current context. `timeout` is the deadline in seconds for
         each unary call. `patience` is how many seconds to keep retrying after the controller becomes unreachable.
 
@@ -113,7 +113,7 @@ def _require_success(operation: Operation) -> Operation:
     if operation.state == OPERATION_STATE_SUPERSEDED:
         raise Refused(
             "The operation was superseded by a newer change to the cluster.",
-            "Run `fairlead events` to see who applied the newer change.",
+            "Run `fairlead cluster events` to see who applied the newer change.",
             reason="OPERATION_SUPERSEDED",
         )
     if operation.state != OPERATION_STATE_SUCCEEDED:

@@ -132,13 +132,15 @@ def load(path: Path) -> Context:
 
 def _load_variable() -> Context:
     """Load the context in the environment variable, as JSON or Base64. No error contains a part of the value."""
-    text = os.environ.get(CREDENTIAL_VARIABLE, "").strip()
+    text = os.environ.get(CREDENTIAL_VARIABLE, "").strip(_VARIABLE_PADDING)
     if not text:
         raise Missing(
             f"The variable {CREDENTIAL_VARIABLE} is empty or not set.",
             "Check that this job or step has access to the secret. To use a saved context, unset the variable.",
         )
     with suppress(ValueError, RecursionError, Invalid):
+        if text.startswith("{\\"):  # a JSON string that contains the file
+            text = json.loads(f'"{text}"')
         content = json.loads(text if text.startswith("{") else base64.b64decode(text))
         return _parse_context(content, VARIABLE_CONTEXT, "")
     raise Invalid(
@@ -255,7 +257,9 @@ def _parse_addresses(path: str, content: dict[str, object], key: str) -> tuple[s
     return tuple(dict.fromkeys(addresses))
 
 
-_LIST_CONTEXTS_HINT = "Run `fairlead context ls` to list contexts."
+_VARIABLE_PADDING = " \t\r\n\ufeff'\""
+"""Editors add a byte order mark, and `docker run --env-file` and some CI systems keep the quotes around a value."""
+_LIST_CONTEXTS_HINT = "Run `fairlead user context ls` to list contexts."
 _FILE_HINT = "To use a context file, pass its path in --context or FAIRLEAD_CONTEXT."
 _MISSING_FILE_HINT = "Check the path, or copy the context file to it with mode 0600."
 _FIRST_CONTEXT_HINT = (

@@ -16,7 +16,7 @@ from fairlead_wire.errors import FairleadError, Overdue, Unreachable
 UNKNOWN_THERE = "UNIMPLEMENTED"
 """The status code that a controller returns for a method from a later release."""
 NEW_CONTEXT = "Run `fairlead-controller admin-cert` on the controller's host to create a new context."
-TAKEOVER_HINT = "If the controller's server is lost, run `fairlead controller --host SURVIVOR restore`."
+TAKEOVER_HINT = "If the controller's server is lost, run `fairlead fleet controller --host SURVIVOR restore`."
 _EXPIRED_CERTIFICATE_HINT = (
     "Run `fairlead login --force` with a new invitation, or run `fairlead-controller admin-cert` on the "
     "controller's host to create a new context. To replace a CI credential, ask an admin to run `fairlead user create`."
@@ -97,7 +97,7 @@ def unreachable(context: Context, reason: str) -> NoController:
     if is_tls_rejection(reason):
         rejection = NoController(
             f"TLS handshake with {endpoint} failed: the server or client certificate was rejected.",
-            "Run `fairlead context ls` and check that the endpoint is the address of the controller that issued "
+            "Run `fairlead user context ls` and check that the endpoint is the address of the controller that issued "
             "your certificate. If the fleet CA was rotated, ask an admin for a new invitation.",
         )
         rejection.was_rejected = "timed out" not in reason.lower()
@@ -114,7 +114,7 @@ def unreachable(context: Context, reason: str) -> NoController:
         )
     return NoController(
         f"Cannot connect to the controller at {endpoint}.",
-        "Check that the controller is running and that no firewall blocks the port, or run `fairlead context use` "
+        "Check that the controller is running and that no firewall blocks the port, or run `fairlead user context use` "
         f"to switch contexts. {TAKEOVER_HINT}",
     )
 

@@ -12,7 +12,7 @@ from fairlead.api.v1 import snapshots_pb2
 from fairlead_wire.errors import Invalid
 
 CHUNK_BYTES = 256 * 1024
-_SOURCE_HINT = "Specify a file from `fairlead snapshot export` or `etcdctl snapshot save`."
+_SOURCE_HINT = "Specify a file from `fairlead backup snapshot export` or `etcdctl snapshot save`."
 
 
 def read_import_requests(
@@ -21,7 +21,7 @@ def read_import_requests(
     """Yield the requests that import a snapshot file into `cluster`, which is "NAME" or "clusters/NAME".
 
     The file is read twice, because the first request has its checksum. Raises `Invalid` if it cannot be read.
-    `encryption_config` is the content of a key file from `fairlead snapshot export --keys-out`.
+    `encryption_config` is the content of a key file from `fairlead backup snapshot export --keys-out`.
     """
     try:
         if not stat.S_ISREG(Path(path).stat().st_mode):

@@ -1,4 +1,4 @@
-"""Describes snapshot schedules and running restores for the CLI, `fairlead top` and the dashboard. No I/O."""
+"""Describes snapshot schedules and running restores for the CLI, `fairlead fleet top` and the dashboard. No I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Summarizes the status of the fleet for the dashboard and `fairlead top`. No I/O."""
+"""Summarizes the status of the fleet for the dashboard and `fairlead fleet top`. No I/O."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ def check_pull_allowed(reference: str) -> None:
     if is_own_image(reference):
         raise Refused(
             f"Cannot pull {reference}: Fairlead images are never pulled from a public registry.",
-            "Run `fairlead bundle import FILE` to make the images available to all nodes, or `fairlead bundle load "
-            "FILE --to ssh://root@SERVER` to load them on one server.",
+            "Run `fairlead images bundle import FILE` to make the images available to all nodes, or `fairlead images "
+            "bundle load FILE --to ssh://root@SERVER` to load them on one server.",
             reason=Reason.IMAGE_NOT_PULLED,
         )

@@ -135,7 +135,7 @@ def read_image_versions(references: Iterable[str]) -> dict[str, str]:
 
 
 def format_version_options(versions: Versions, kubernetes: str) -> list[str]:
-    """Return the options of `fairlead bundle create` for the versions that are other patches than the pinned ones."""
+    """Return the options of `fairlead images bundle create` for the patches that differ from the pinned ones."""
     pinned = get_pinned_versions(kubernetes)
     return [
         f"--with={name}={version}"
@@ -151,4 +151,4 @@ def format_bundle_command(kubernetes: str, references: Iterable[str], *options: 
         *format_version_options(read_image_versions(references), kubernetes),
         *options,
     )
-    return f"fairlead bundle create {' '.join(words)} --out bundle.tar"
+    return f"fairlead images bundle create {' '.join(words)} --out bundle.tar"

@@ -1,4 +1,4 @@
-"""The JSON result with which a `fairlead-controller` command reports its error to `fairlead controller`.
+"""The JSON result with which a `fairlead-controller` command reports its error to `fairlead fleet controller`.
 
 The file is named by a variable instead of an option, because a controller before 0.5.0 would refuse an unknown option.
 """

@@ -48,19 +48,19 @@ def parse_token(text: str) -> JoinToken:
     if parts[0] != VERSION:
         raise Invalid(
             f"Invalid join token: it must start with {VERSION!r}, not {parts[0][:8]!r}.",
-            "Create a token with `fairlead token create` and paste the whole line.",
+            "Create a token with `fairlead node token create` and paste the whole line.",
         )
     if [len(part) for part in parts[1:]] != [_DIGEST_LENGTH, _SECRET_LENGTH]:
         raise Invalid(
             "The join token is truncated or has extra characters.",
-            "Paste the whole line that `fairlead token create` printed.",
+            "Paste the whole line that `fairlead node token create` printed.",
         )
     try:
         return JoinToken(base64.b32decode(parts[1].upper() + "===="), parts[2].lower())
     except ValueError:
         raise Invalid(
             "The join token contains invalid characters.",
-            "Paste the whole line that `fairlead token create` printed.",
+            "Paste the whole line that `fairlead node token create` printed.",
         ) from None
 
 

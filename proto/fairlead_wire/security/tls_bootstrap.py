@@ -43,7 +43,7 @@ async def fetch_ca_certificate(endpoint: str, expected_digest: bytes, timeout: f
     raise Refused(
         f"The server at {endpoint} is not the controller that issued this join token. The token was not sent.",
         "Check that the address belongs to the controller that issued the token. To join the controller at this "
-        "address instead, run `fairlead token create` against it.",
+        "address instead, run `fairlead node token create` against it.",
     )
 
 

@@ -68,8 +68,8 @@ async def test_token_is_never_sent_to_another_fleets_controller(
 @pytest.mark.parametrize(
     ("refusal", "sentence"),
     [
-        (Refused("The join token has expired.", "Run `fairlead token create`."), "has expired"),
-        (Denied("The join token was already used.", "Run `fairlead token create`."), "already used"),
+        (Refused("The join token has expired.", "Run `fairlead node token create`."), "has expired"),
+        (Denied("The join token was already used.", "Run `fairlead node token create`."), "already used"),
     ],
 )
 async def test_rejected_token_is_logged_once_and_a_new_token_is_used(
@@ -81,7 +81,7 @@ async def test_rejected_token_is_logged_once_and_a_new_token_is_used(
         run_connected_agent(controller.enrollment_endpoint, tmp_path, token=controller.token()) as agent,
     ):
         await _wait_until(lambda: sentence in caplog.text)
-        assert "fairlead token create" in caplog.text
+        assert "fairlead node token create" in caplog.text
         controller.refusal = None
         agent.write_token(f"{controller.token()}\n")
         await controller.until_session()

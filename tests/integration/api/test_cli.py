@@ -40,7 +40,7 @@ def test_status_lists_clusters_and_nodes(fairlead: Run, cluster: str) -> None:
 def test_status_of_empty_fleet_suggests_first_steps(fairlead: Run) -> None:
     output = fairlead("status").out
     assert "`fairlead apply -f cluster.yaml`" in output
-    assert "`fairlead token create`" in output
+    assert "`fairlead node token create`" in output
     assert json.loads(fairlead("node", "ls", "-o", "json").out) == []
 
 
@@ -163,7 +163,7 @@ def test_automatic_context_selection_is_reported_once(beside: ThreadedServer, fa
     beside.context("other", Role.ADMIN)
     (beside.folder / "current").unlink()
     first, second = (fairlead("node", "ls").err for _ in range(2))
-    assert re.search(r"\btest\b.*`fairlead context use`", first)
+    assert re.search(r"\btest\b.*`fairlead user context use`", first)
     assert second == ""
 
 

@@ -1,4 +1,4 @@
-"""`fairlead agents` against a controller, with the agent's real handler and updater on a fake Docker Engine."""
+"""`fairlead fleet agents` against a controller, with the agent's real handler and updater on a fake Docker Engine."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ def test_upgrade_resumes_after_a_restart_and_cancel_stops_it_after_the_wave(
     canary, other, deps = add_agent(beside, "a"), add_agent(beside, "b"), beside.server.deps
     canary.gate.clear()
     assert fairlead("agents", "upgrade", "--yes", "--no-wait").code == 0
-    fairlead("agents", "upgrade", "--yes").expect_error("fairlead agents cancel")
+    fairlead("agents", "upgrade", "--yes").expect_error("fairlead fleet agents cancel")
     assert add_build_tag(AMD.reference, [AMD.image_id]) in beside.store(list_pinned_images)
     beside.do(deps.agent_upgrader.close())
     assert fairlead("agents", "cancel").code == 0

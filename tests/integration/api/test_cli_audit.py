@@ -1,4 +1,4 @@
-"""The audit log records each user's requests, and `audit verify` detects tampering."""
+"""The audit log records each user's requests, and `user audit verify` detects tampering."""
 
 from __future__ import annotations
 

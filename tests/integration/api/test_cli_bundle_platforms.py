@@ -1,4 +1,4 @@
-"""`fairlead bundle import` with several platforms and with released bundles, against a running controller."""
+"""`fairlead images bundle import` with several platforms and with released bundles, against a running controller."""
 
 from __future__ import annotations
 

@@ -374,7 +374,7 @@ def test_revocation_ends_join_tokens_and_reports_static_kubeconfigs(beside, fair
     assert response["revoked_tokens"] == [f"tokens/{token.id}" for token in tokens if token.revoked_at]
     assert [entry["subject"] for entry in response["valid_kubeconfigs"]] == ["fairlead:user:ben", "fairlead:ben"]
     assert int(response["valid_kubeconfigs"][1]["serial"], 16) == certificate.serial_number
-    assert "fairlead certs rotate lab --ca cluster" in revoked.err
+    assert "fairlead cluster certs rotate lab --ca cluster" in revoked.err
     assert [(entry["user"], entry["requester"], entry["user_revoked"]) for entry in list_static(fairlead, "lab")] == [
         ("anna", "anna", False),
         ("ben", "anna", True),

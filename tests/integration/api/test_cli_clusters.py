@@ -29,7 +29,7 @@ def test_cluster_is_created_from_join_token_to_kubeconfig(beside: ThreadedServer
     token_result = fairlead("token", "create", "--cluster", "lab")
     assert token_result.code == 0
     assert "docker pull fairlead/" not in token_result.out, "anybody could own that name"
-    assert "`fairlead bundle load FILE agent --to ssh://root@SERVER`" in token_result.out
+    assert "`fairlead images bundle load FILE agent --to ssh://root@SERVER`" in token_result.out
     assert f"run --controller {beside.server.enrollment_endpoint}" in token_result.out
     beside.agent("lab-1")
 

@@ -255,6 +255,14 @@ def test_kubectl_does_not_get_the_cached_certificate_of_another_credential(tenan
     fairlead(*arguments).expect_error(VARIABLE)
 
 
+def test_variable_can_have_quotes_or_a_byte_order_mark(run, fairlead, monkeypatch):
+    secret = run("test", "user create ci --role viewer --out -").out.strip()
+    encoded = base64.b64encode(secret.encode("utf-8-sig")).decode()
+    for value in (f"'{secret}'", f'"{secret}"', json.dumps(secret), f"\ufeff{secret}", f'"{encoded}"'):
+        monkeypatch.setenv(VARIABLE, value)
+        assert fairlead("node", "ls").code == 0
+
+
 def test_damaged_variable_is_not_printed_and_selects_no_other_context(run, fairlead, monkeypatch):
     secret = run("test", "user create ci --role viewer --out -").out
     key_line = json.loads(secret)["key"].splitlines()[1]

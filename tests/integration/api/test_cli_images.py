@@ -1,4 +1,4 @@
-"""`fairlead bundle import` and `fairlead images`, against a running controller."""
+"""`fairlead images bundle import` and `fairlead images`, against a running controller."""
 
 from __future__ import annotations
 

@@ -81,6 +81,13 @@ def build_pod(name: str, **spec: Any) -> dict[str, Any]:
     return {"metadata": metadata, "spec": {"nodeName": "web-1", **spec}, "status": {"phase": "Running"}}
 
 
+def test_required_reboots_default_to_the_only_cluster_except_in_a_script(fairlead: Run, fleet: Fleet) -> None:
+    preview = fairlead(*REBOOT, "--if-required", "--dry-run", "-o", "json")
+    assert json.loads(preview.out)["preview"]["cluster"] == "clusters/lab"
+    fairlead(*REBOOT, "--if-required", "--yes").expect_error("--cluster")
+    fairlead(*REBOOT, "--if-required", "--dry-run", "--cluster", "").expect_error("--cluster")
+
+
 def test_cluster_reboots_in_waves_only_after_the_outage_is_accepted(fairlead: Run, fleet: Fleet) -> None:
     fairlead(*REBOOT, "--cluster", "lab", "--yes").expect_error("Kubernetes API", "`--allow-outage`")
     assert fleet.rebooted == []

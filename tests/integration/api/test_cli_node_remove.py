@@ -62,7 +62,7 @@ def test_remove_prints_consequences_and_cleanup_steps(fairlead: Run, monkeypatch
     result = fairlead("node", "remove", "web-1", "--yes", "web-1")
     assert result.code == 0, result
     assert "==> Removed node web-1" in result.out
-    assert "fairlead uninstall" in result.out
+    assert "fairlead fleet uninstall" in result.out
     assert "lab-1" not in result.out, "other nodes are not shown"
     assert "web-1" not in fairlead("node", "ls").out
 

@@ -21,7 +21,7 @@ def test_pull_and_run_are_refused(beside: ThreadedServer, docker: Run, command: 
     agent = add_docker_agent(beside, "lab-1", {"CreateContainer": NO_IMAGE})
     result = docker(*command, "--node", "lab-1", KUBELET)
     assert result.code != 0
-    assert "fairlead bundle" in result.err
+    assert "fairlead images bundle" in result.err
     assert "PullImage" not in [call.method for call in agent.calls]
 
 

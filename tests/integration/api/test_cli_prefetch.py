@@ -66,7 +66,7 @@ def test_plan_lists_images_to_fetch(agent: FakeAgent, fairlead: Run) -> None:
     assert "size unknown" in lines[1]
     assert "fairlead/cri-dockerd:0.4.0-2" in lines[2]
     assert "fairlead/kubelet" not in lines[2]
-    assert "`fairlead bundle import FILE`" in lines[3]
+    assert "`fairlead images bundle import FILE`" in lines[3]
     assert "`fairlead images prefetch -f cluster.yaml`" in lines[4]
     assert lines[8].startswith("  fairlead apply -f cluster.yaml --pin ")
 

@@ -52,7 +52,7 @@ def test_node_check_succeeds_without_findings(beside: ThreadedServer, fairlead: 
 
 
 def test_node_check_reports_unknown_node_and_empty_fleet(fairlead: Run) -> None:
-    assert "`fairlead token create`" in fairlead("node", "check").out
+    assert "`fairlead node token create`" in fairlead("node", "check").out
     fairlead("node", "check", "none").expect_error("'none' not found", "`fairlead node ls`")
 
 

@@ -1,4 +1,4 @@
-"""`fairlead provision` against a running controller."""
+"""`fairlead node provision` against a running controller."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def test_provisioning_file_is_private_and_has_a_multi_server_token(fairlead: Run
     )
     assert (result.code, result.out) == (0, "")
     assert path.stat().st_mode & 0o777 == 0o600
-    identifier = re.search(r"^Wrote .* 12 servers .* `fairlead token revoke (\w+)`", result.err)
+    identifier = re.search(r"^Wrote .* 12 servers .* `fairlead node token revoke (\w+)`", result.err)
     assert identifier, result.err
     assert re.search(rf"^{identifier[1]} +prod +zone=a .* 12 of 12 ", fairlead("token", "ls").out, re.MULTILINE)
     script = yaml.safe_load(path.read_text())["write_files"][0]["content"]
@@ -38,7 +38,7 @@ def test_provision_prints_only_the_document_to_stdout(fairlead: Run, form: str) 
 def test_provision_warns_if_the_agent_image_is_unavailable(fairlead: Run, beside: ThreadedServer) -> None:
     result = fairlead("provision", "script")
     assert "cannot join until" in result.err
-    assert "fairlead bundle load" in result.err
+    assert "fairlead images bundle load" in result.err
 
 
 @pytest.mark.parametrize("words", [("kickstart",), ("script", "--count", "0"), ("script", "--ttl", "8d")])

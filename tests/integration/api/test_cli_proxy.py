@@ -1,4 +1,4 @@
-"""`fairlead proxy` against a real controller."""
+"""`fairlead images proxy` against a real controller."""
 
 from __future__ import annotations
 

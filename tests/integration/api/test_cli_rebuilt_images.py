@@ -110,7 +110,7 @@ def test_undo_returns_to_the_previous_build_or_reports_that_it_is_missing(beside
 
     import_image(beside, API_PROXY, "3")
     assert fairlead("images", "rm", new, "--force").code == 0
-    fairlead("rollout", "undo", cluster, "--yes").expect_error(new, "fairlead bundle import")
+    fairlead("rollout", "undo", cluster, "--yes").expect_error(new, "fairlead images bundle import")
 
 
 def update_api_proxy(fairlead: Run, cluster: str) -> None:

@@ -107,7 +107,10 @@ def test_failed_node_is_offered(world, answer, commands, monkeypatch):
 
 def test_takeover_comes_first_during_an_outage(outage, fairlead, answer, commands):
     first = json.loads(fairlead("restore", "-o", "json").out)["choices"][0]
-    assert first == {"loss": "controller", "commands": ["fairlead --context down controller --host web-2 restore"]}
+    assert first == {
+        "loss": "controller",
+        "commands": ["fairlead --context down fleet controller --host web-2 restore"],
+    }
     answer(1, "1", "", "")  # A number is not a server.
     answer(2, "new-1", "s3://b/p", "key", "credentials", "", "", "")
     assert commands == [

@@ -1,4 +1,4 @@
-"""`fairlead registry` against a real controller: mirrors and credentials for external registries."""
+"""`fairlead images registry` against a real controller: mirrors and credentials for external registries."""
 
 from __future__ import annotations
 
@@ -92,8 +92,8 @@ def test_registry_rm_deletes_the_settings(beside: ThreadedServer, fairlead: Run)
     assert fairlead("registry", "set", "r.example.com:5000", "--mirror", "m.example.com").code == 0
     assert fairlead("registry", "rm", "r.example.com:5000").code == 0
     assert get_stored_registry(beside, "r.example.com:5000") is None
-    assert "`fairlead registry set --help`" in fairlead("registry", "ls").out
-    fairlead("registry", "rm", "r.example.com:5000").expect_error("not found", "fairlead registry ls")
+    assert "`fairlead images registry set --help`" in fairlead("registry", "ls").out
+    fairlead("registry", "rm", "r.example.com:5000").expect_error("not found", "fairlead images registry ls")
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""`fairlead rehearse`, and the images that it and `plan` take from a bundle, with a fake agent."""
+"""`fairlead cluster rehearse`, and the images that it and `plan` take from a bundle, with a fake agent."""
 
 from __future__ import annotations
 
@@ -68,10 +68,10 @@ def test_flag_change_uses_the_chosen_snapshot(fairlead: Run, beside: ThreadedSer
 
     assert [(result.code, "bad flag" in result.out) for result in results] == [(1, True)] * 2
     assert [(request.name, request.emulated_version) for request in agent.rehearsals] == [(newest, ""), (oldest, "")]
-    fairlead(*command, "--snapshot", "shop-20260101-000000").expect_error("fairlead snapshot ls lab")
+    fairlead(*command, "--snapshot", "shop-20260101-000000").expect_error("fairlead backup snapshot ls lab")
     fairlead(*command, "--snapshot", "lab-20260101-000000").expect_error("not found")
     agent.missing_images = ("etcd", "kube-scheduler")
-    fairlead(*command).expect_error("etcd:", "kube-scheduler:", "fairlead bundle import")
+    fairlead(*command).expect_error("etcd:", "kube-scheduler:", "fairlead images bundle import")
 
 
 def test_no_skippable_upgrade_check_blocks_the_image_step() -> None:

@@ -1,4 +1,4 @@
-"""`fairlead snapshot restore`, `confirm` and `undo`, and `fairlead cluster recover`, with fake agents."""
+"""`fairlead backup snapshot restore`, `confirm` and `undo`, and `fairlead cluster recover`, with fake agents."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_dry_run_and_wrong_name_change_nothing(lab: RestorableCluster, fairlead:
 def test_restore_undo_and_confirm(lab: RestorableCluster, fairlead: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO("lab\n"))
     result = fairlead(*RESTORE)
-    terms = ("Start etcd", "fairlead snapshot confirm lab", "fairlead snapshot undo lab")
+    terms = ("Start etcd", "fairlead backup snapshot confirm lab", "fairlead backup snapshot undo lab")
     assert (result.code, [term for term in terms if term not in result.out]) == (0, [])
     assert lab.agents["lab-1"].comparison_count == 1
     lab.server.ahead += 2  # Snapshot names have a resolution of one second.
@@ -108,7 +108,7 @@ def test_recover_names_the_lost_nodes(fairlead: Run, beside: ThreadedServer) -> 
     lab = beside.do(beside.keep(run_restorable_cluster(beside.server, 3)))
     beside.do(lab.lose_quorum())
     result = fairlead("cluster", "recover", "lab", "--yes", "lab")
-    terms = ("Recovered cluster lab", "lab-2, lab-3", "fairlead node forget", "fairlead snapshot confirm lab")
+    terms = ("Recovered cluster lab", "lab-2, lab-3", "fairlead node forget", "fairlead backup snapshot confirm lab")
     assert (result.code, [term for term in terms if term not in result.out]) == (0, [])
 
 

@@ -1,4 +1,4 @@
-"""`fairlead certs` and `fairlead secrets`, run from the command line against a controller with fake agents."""
+"""`fairlead cluster certs` and `secrets`, run from the command line against a controller with fake agents."""
 
 from __future__ import annotations
 
@@ -235,7 +235,7 @@ def test_status_warns_about_cas_that_expire_soon(
     assert read_json(fairlead, "status")["concerns"] == []
     monkeypatch.setattr(expiry, "CA_WARNING_SECONDS", 11 * 365 * DAY_SECONDS)
     assert fairlead(*ROTATE, *YES).code == 0, "refreshes the cached status"
-    assert "`fairlead certs rotate lab --ca etcd`" in fairlead("status").out
+    assert "`fairlead cluster certs rotate lab --ca etcd`" in fairlead("status").out
 
 
 @pytest.mark.slow
@@ -248,7 +248,7 @@ def test_certificates_from_the_future_are_reported_and_need_a_current_agent(
     assert states == {("nodes/lab-1", "valid"), ("nodes/web-1", "not-yet-valid")}
     assert [item["subject"] for item in read_json(fairlead, "status")["concerns"]] == ["clock"]
     fleet.set_capabilities("web-1", tuple(set(Capability) - {Capability.SERIAL_NUMBERS}))
-    fairlead(*ROTATE, *YES).expect_error("fairlead agents upgrade")
+    fairlead(*ROTATE, *YES).expect_error("fairlead fleet agents upgrade")
 
 
 @pytest.mark.slow

@@ -22,13 +22,13 @@ def read_security(fairlead: Run) -> dict[str, object]:
 def test_older_agent_gets_only_the_settings_that_it_supports(beside: ThreadedServer, fairlead: Run, spec: Path) -> None:
     beside.agent("lab-1")
     original = spec.read_text()
-    assert "fairlead agents upgrade" in fairlead("plan", "-f", "cluster.yaml").out
+    assert "fairlead fleet agents upgrade" in fairlead("plan", "-f", "cluster.yaml").out
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
     assert not read_security(fairlead).get("profile")
 
     spec.write_text(f"{original}  security: {{}}\n")
     refused = fairlead("apply", "-f", "cluster.yaml")
-    assert (refused.code, "fairlead agents upgrade" in refused.err) == (1, True)
+    assert (refused.code, "fairlead fleet agents upgrade" in refused.err) == (1, True)
 
     spec.write_text(original + FLAGS_ONLY)
     plan = json.loads(fairlead("plan", "-f", "cluster.yaml", "-o", "json").out)

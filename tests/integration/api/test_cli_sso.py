@@ -153,7 +153,7 @@ def test_browser_login_grants_the_role_of_the_group_until_the_user_is_revoked(fa
     assert fairlead("user", "revoke", BEN).code == 0
     fairlead("--context", "ben", "status").expect_error("revoked")
     issuer.claims = {"email": "renamed@example.com"}
-    log_in().expect_error(f"fairlead sso allow {BEN}")
+    log_in().expect_error(f"fairlead user sso allow {BEN}")
     issuer.claims = {"groups": ["sales"]}
     log_in().expect_error("no group", "sales")
     assert list_logins(fairlead) == [

@@ -1,4 +1,4 @@
-"""`fairlead support` against a running controller and agents with scripted Docker responses."""
+"""`fairlead fleet support` against a running controller and agents with scripted Docker responses."""
 
 from __future__ import annotations
 

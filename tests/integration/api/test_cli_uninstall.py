@@ -1,4 +1,4 @@
-"""`fairlead uninstall` queries the controller before it resets a server that runs components."""
+"""`fairlead fleet uninstall` queries the controller before it resets a server that runs components."""
 
 from contextlib import nullcontext
 from unittest.mock import AsyncMock

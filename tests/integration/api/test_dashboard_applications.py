@@ -270,7 +270,7 @@ async def test_a_failing_site_leads_to_the_log_of_its_pod(beside, fairlead):
 
         node.answers["ReadLogs"] = Invalid("Invalid container name or ID ''.", "")
         await page.reload()
-        await expect(page.locator("#log")).to_contain_text("fairlead agents upgrade")
+        await expect(page.locator("#log")).to_contain_text("fairlead fleet agents upgrade")
 
         await page.goto("/nodes/lab-1")
         await expect(page.locator("#charts figure")).to_have_count(6)

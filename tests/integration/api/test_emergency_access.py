@@ -129,7 +129,10 @@ def test_fallback_names_a_working_context_and_ends_with_the_outage(user, fairlea
         assert user.has_fallback()
     assert credential_cache.replay_entry(["credential", "lab", "--context=test"]) == 0
     commands = capsys.readouterr().err.split("`")[1::2]
-    assert commands == ["kubectl config use-context fairlead-lab@lab-2", "fairlead controller --host SURVIVOR restore"]
+    assert commands == [
+        "kubectl config use-context fairlead-lab@lab-2",
+        "fairlead fleet controller --host SURVIVOR restore",
+    ]
     contexts.save(user.access.context)
     result = fairlead("credential", "lab")
     assert (result.code, result.err, user.has_fallback()) == (0, "", False)

@@ -168,7 +168,7 @@ async def test_forgotten_node_certificate_is_denied() -> None:
         error = from_rpc_error(caught.value)
         assert isinstance(error, Denied)
         assert error.reason == "NODE_REMOVED"
-        assert "`fairlead token create`" in error.next_step
+        assert "`fairlead node token create`" in error.next_step
 
 
 async def test_cluster_deletion_finishes_once_lost_nodes_are_forgotten() -> None:

@@ -96,7 +96,7 @@ async def test_apply_is_refused_until_the_platform_is_imported(server: FleetServ
         await apply(admin)
     assert from_rpc_error(caught.value).reason == Reason.CHECKS_FAILED
     [finding] = await list_plan_findings(admin)
-    assert "`fairlead bundle create --platform linux/arm64 --kubernetes v1.37.2 -o bundle.tar`" in finding.cure
+    assert "`fairlead images bundle create --platform linux/arm64 --kubernetes v1.37.2 -o bundle.tar`" in finding.cure
     add_images(server, ARM_KUBELET)
     await apply(admin)
 

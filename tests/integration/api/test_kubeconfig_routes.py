@@ -186,7 +186,7 @@ def test_later_kubeconfigs_keep_the_routes_even_during_an_outage(lab, fairlead):
                 read_hosts(json.loads(fairlead("kubeconfig", "lab", *options, "-o", "json").out)) == BY_PUBLIC_ADDRESS
             )
         lab.stack.close()
-    assert "fairlead tunnel" in fairlead("kubeconfig", "lab").err
+    assert "fairlead cluster tunnel" in fairlead("kubeconfig", "lab").err
 
 
 @pytest.mark.parametrize("origin", ["spec", "nodes"])

@@ -223,7 +223,10 @@ async def test_a_running_restore_refuses_other_changes_until_it_is_aborted(
         anna.nodes.DrainNode(nodes_pb2.DrainNodeRequest(name=node)).read(),
     ):
         error = await anna.expect_error(call)
-        assert (error.reason, "`fairlead snapshot undo lab`" in error.next_step) == ("OPERATION_IN_PROGRESS", True)
+        assert (error.reason, "`fairlead backup snapshot undo lab`" in error.next_step) == (
+            "OPERATION_IN_PROGRESS",
+            True,
+        )
     assert (await anna.restore(validate_only=True)).operation.name == operation.name
     assert (await anna.restore()).operation.name == operation.name
 
@@ -295,7 +298,7 @@ async def test_losing_the_last_control_plane_node_names_the_restore(
     await lab.disconnect("lab-1")
     lab.server.ahead += 61
     error = await anna.expect_error(anna.nodes.ForgetNode(nodes_pb2.ForgetNodeRequest(name="nodes/lab-1")))
-    assert (error.reason, "`fairlead snapshot restore`" in error.next_step) == ("NODE_NEEDED", True)
+    assert (error.reason, "`fairlead backup snapshot restore`" in error.next_step) == ("NODE_NEEDED", True)
     await lab.connect("new-1", cluster="")
     preview = (await anna.restore(validate_only=True)).preview
     assert (preview.members, preview.lost_nodes) == (["new-1"], ["lab-1"])

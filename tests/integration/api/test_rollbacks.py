@@ -129,7 +129,7 @@ async def test_irreversible_upgrade_names_a_restore_that_returns_to_the_old_vers
 ) -> None:
     store_upgrade(lab, phase)
     error = await anna.expect_error(anna.undo())
-    assert (error.reason, f"`fairlead snapshot restore {SNAPSHOT}`" in error.next_step) == (
+    assert (error.reason, f"`fairlead backup snapshot restore {SNAPSHOT}`" in error.next_step) == (
         "UPGRADE_IRREVERSIBLE",
         True,
     )

@@ -55,7 +55,7 @@ def test_a_snapshot_is_made_listed_and_exported(
     name = keeper.snapshots[0].name
     assert result.code == 0
     assert all(term in result.out for term in ("lab-1", f"/var/lib/etcd/snapshots/{name}.db", "508"))
-    assert f"fairlead snapshot export {name} --out FILE" in result.out
+    assert f"fairlead backup snapshot export {name} --out FILE" in result.out
     beside.do(beside.server.backups.wait_until_idle("lab", 15))
     row = fairlead("snapshot", "ls", "lab").out.splitlines()[1].split()
     assert (row[:2], row[5:8]) == ([name, "lab-1"], ["manual", "node,controller", "never"])

@@ -1,4 +1,4 @@
-"""`fairlead top`, driven by key presses."""
+"""`fairlead fleet top`, driven by key presses."""
 
 from __future__ import annotations
 

@@ -182,7 +182,7 @@ async def test_join_command_pulls_the_agent_from_the_fleet_registry(running: Con
     async with running.channel() as channel:
         tokens: Any = nodes_pb2_grpc.TokenServiceStub(channel)
         before = await tokens.CreateToken(nodes_pb2.CreateTokenRequest(), timeout=20)
-        assert (before.image_source, "`fairlead bundle import FILE`" in before.image_advice) == ("", True)
+        assert (before.image_source, "`fairlead images bundle import FILE`" in before.image_advice) == ("", True)
         agent = build_small_image(b"agent")
         await push_image(running, agent, AGENT_IMAGE)
         after = await tokens.CreateToken(nodes_pb2.CreateTokenRequest(), timeout=20)

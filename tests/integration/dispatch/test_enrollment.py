@@ -67,7 +67,7 @@ async def test_expired_token_is_rejected_with_a_next_step() -> None:
         error = await expect_enrollment_error(server, server.token(lasts=-1))
     assert isinstance(error, Refused)
     assert "expired" in error.message
-    assert "fairlead token create" in error.next_step
+    assert "fairlead node token create" in error.next_step
 
 
 async def test_a_token_works_once() -> None:

@@ -12,7 +12,7 @@ def test_controller_of_another_fleet_is_explained_with_remedy() -> None:
     message = describe_session_error(Unreachable(HANDSHAKE_ERROR), "fleet:7071", was_open=False)
     assert "fleet:7071 is not the controller" in message
     assert "Nothing on this node was changed" in message
-    assert "fairlead token create" in message
+    assert "fairlead node token create" in message
     assert "SSL" not in message
 
 

@@ -56,7 +56,7 @@ async def test_a_loaded_image_of_the_same_build_is_only_tagged(docker_id, announ
 @pytest.mark.parametrize("fleet_images", [True, False])
 async def test_a_loaded_image_of_another_build_is_not_used(fleet_images: bool) -> None:
     runtime = create_runtime(KUBELET, OTHER_ID)
-    with pytest.raises(NoSuchImage, match="fairlead bundle load"):
+    with pytest.raises(NoSuchImage, match="fairlead images bundle load"):
         await create_fetcher(runtime, KUBELET_BUILD, fleet_images=fleet_images).ensure_image(KUBELET_BUILD)
     assert not await runtime.has_image(KUBELET_BUILD)
 
@@ -64,7 +64,7 @@ async def test_a_loaded_image_of_another_build_is_not_used(fleet_images: bool) -
 async def test_a_build_that_the_fleet_is_missing_is_not_pulled_from_upstream() -> None:
     runtime = FakeRuntime()
     runtime.registry.add(PAUSE)
-    with pytest.raises(NoSuchImage, match=f"fairlead bundle import.*{NODE_PLATFORM}"):
+    with pytest.raises(NoSuchImage, match=f"fairlead images bundle import.*{NODE_PLATFORM}"):
         await create_fetcher(runtime).ensure_image(PAUSE_BUILD)
     assert list_pulls(runtime) == []
 

@@ -162,7 +162,7 @@ async def test_image_missing_from_fleet_advises_import_or_push() -> None:
     message = str(caught.value)
     assert "not found in the fleet registry" in message
     assert "registry.k8s.io: no such host" in message
-    assert "`fairlead bundle import FILE`" in message
+    assert "`fairlead images bundle import FILE`" in message
     assert f"`fairlead images push {ETCD}`" in message
 
 

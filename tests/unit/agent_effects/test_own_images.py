@@ -46,7 +46,7 @@ async def test_an_own_image_that_the_fleet_is_missing_is_not_pulled(reference: s
         runtime, reference, images_pb2.ImageSources(registries=[FLEET_REGISTRY], accesses=MIRRORS)
     )
     assert list_pulls(runtime) == []
-    assert "fairlead bundle import" in error
+    assert "fairlead images bundle import" in error
 
 
 async def test_an_unreachable_fleet_registry_has_no_public_fallback() -> None:
@@ -62,7 +62,7 @@ async def test_a_node_without_a_fleet_registry_needs_bundle_load(fleet_images: b
     runtime = FakeRuntime()
     error = await fail_to_fetch(runtime, KUBELET, images_pb2.ImageSources(), fleet_images)
     assert list_pulls(runtime) == []
-    assert "fairlead bundle load" in error
+    assert "fairlead images bundle load" in error
     assert ("fleet_images" in error) is not fleet_images
 
 

@@ -84,7 +84,7 @@ def test_consequences_are_listed_in_advance(standing: NodeMembership, present: s
     description = " ".join(describe_forget_effects(standing))
     assert present in description
     assert absent not in description
-    assert "`fairlead token create`" in description
+    assert "`fairlead node token create`" in description
 
 
 def test_agents_of_a_large_fleet_get_more_time_to_reconnect() -> None:

@@ -100,7 +100,7 @@ def test_server_pulls_the_agent_for_its_own_platform(paste: Paste, machine: str,
 @pytest.mark.parametrize(
     ("source", "server", "expected"),
     [
-        (build_source(), {"machine": "aarch64"}, "fairlead bundle create --platform linux/arm64"),
+        (build_source(), {"machine": "aarch64"}, "fairlead images bundle create --platform linux/arm64"),
         (build_source(), {"machine": "armv7l"}, "armv7l"),
         (build_source(), {"docker_root": "/var/snap/docker/common/var-lib-docker"}, "snap"),
         (None, {"docker_root": "/var/snap/docker/common/var-lib-docker"}, "snap"),
@@ -213,7 +213,7 @@ def test_unavailable_agent_image_is_explained_with_remedy() -> None:
     assert "no image registry" in explain_missing_agent_image(images, IMAGE)
     images.open("192.0.2.10:7072")
     assert find_agent_image_source(images, IMAGE, CA_PEM) is None
-    assert "`fairlead bundle import FILE`" in explain_missing_agent_image(images, IMAGE)
+    assert "`fairlead images bundle import FILE`" in explain_missing_agent_image(images, IMAGE)
     images.add_images(FLEET_IMAGE)
     assert find_agent_image_source(images, IMAGE, CA_PEM) == build_source()
     images.allows_anonymous_pulls = False

@@ -22,7 +22,7 @@ from fairlead_wire.protocol.usage import DOCKER, Disk, Usage
 @pytest.mark.parametrize(("check", "has_remedy"), [("bundle", False), ("ports", True)])
 def test_release_preview_leaves_the_remedy_to_the_bundle_check(check: str, has_remedy: bool) -> None:
     cause = "Could not preview release a/b: Cannot pull image fairlead/helm:4.3.2: not found in the fleet registry."
-    message = f"{cause} Run `fairlead bundle import FILE`."
+    message = f"{cause} Run `fairlead images bundle import FILE`."
     response = clusters_pb2.PlanClusterResponse(findings=[nodes_pb2.Finding(check=check)])
     HelmReleaseReview(unavailable={"a/b": message}).add_to_plan(response)
     [warning] = response.impacts

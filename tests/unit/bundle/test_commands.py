@@ -1,4 +1,4 @@
-"""The `fairlead bundle` commands, as users and scripts call them."""
+"""The `fairlead images bundle` commands, as users and scripts call them."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_invalid_bundle_exits_1_and_lists_each_problem(tmp_path: Path, capsys: p
     assert main.main(["bundle", "verify", str(path)]) == 1
     stderr = capsys.readouterr().err
     assert "truncated" in stderr
-    assert "`fairlead bundle create`" in stderr.partition("→")[2]
+    assert "`fairlead images bundle create`" in stderr.partition("→")[2]
     for command in ("show", "load"):
         assert main.main(["bundle", command, str(path)]) == 1
         assert "truncated" in capsys.readouterr().err
@@ -99,4 +99,4 @@ def test_create_defaults_to_the_default_release(tmp_path: Path, monkeypatch: pyt
 def test_each_command_has_help_with_examples(capsys: pytest.CaptureFixture[str]) -> None:
     for command in ("create", "verify", "show", "sbom", "load"):
         assert main.main(["bundle", command, "--help"]) == 0
-        assert f"fairlead bundle {command}" in capsys.readouterr().out.partition("Examples:")[2]
+        assert f"fairlead images bundle {command}" in capsys.readouterr().out.partition("Examples:")[2]

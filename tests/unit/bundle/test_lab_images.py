@@ -97,7 +97,7 @@ def test_kubectl_is_extracted_as_executable(bundle: Bundle, cache: BuildCache) -
 def test_a_bundle_that_was_not_made_for_a_lab_is_refused(tmp_path: Path, cache: BuildCache) -> None:
     with pytest.raises(Invalid, match=r"agent, .*pause") as caught:
         BundleImageSource(open_bundle(small_bundle.write_bundle(tmp_path)), cache)
-    assert "`fairlead bundle create --for-lab`" in caught.value.next_step
+    assert "`fairlead images bundle create --for-lab`" in caught.value.next_step
 
 
 def test_newest_cached_bundle_is_found(tmp_path: Path) -> None:

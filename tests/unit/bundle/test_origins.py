@@ -1,4 +1,4 @@
-"""`fairlead bundle create` uses one source for all platforms, and records where each image came from."""
+"""`fairlead images bundle create` uses one source for all platforms, and records where each image came from."""
 
 from __future__ import annotations
 

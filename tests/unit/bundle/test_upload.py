@@ -1,4 +1,4 @@
-"""The decisions of `fairlead bundle import`: what an older controller can store, and which clusters are affected."""
+"""The decisions of a bundle import: what an older controller can store, and which clusters are affected."""
 
 from __future__ import annotations
 

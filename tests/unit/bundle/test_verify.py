@@ -250,7 +250,7 @@ def test_verification_reports_all_problems_together(
     with pytest.raises(Invalid, match=r"b\.tar") as caught:
         open_verified_bundle(tmp_path / "b.tar", "", small_bundle.build_silent_step())
     assert {problem.what.split()[0] for problem in caught.value.problems} >= {first, second}
-    assert "`fairlead bundle create`" in caught.value.next_step
+    assert "`fairlead images bundle create`" in caught.value.next_step
 
 
 def test_verification_rejects_unexpected_digest(tmp_path: Path) -> None:

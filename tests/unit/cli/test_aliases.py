@@ -51,6 +51,7 @@ VERBS = {
         ("add node web-4", "node add web-4"),
         ("add server web-4", "node add web-4"),
         ("dashboard", "web"),
+        ("restore volume shop/data", "volume restore shop/data"),
         ("node tokens ls", "node token ls"),
         ("cluster event", "cluster events"),
         ("lab stop", "lab stop"),
@@ -74,12 +75,20 @@ def test_aliases_resolve_to_fairlead_commands(typed: str, meant: str) -> None:
         ("logs shop", "`kubectl logs`"),
         ("helm install shop", "`spec.charts`"),
         ("charts", "`spec.charts`"),
-        ("deploy shop", "`spec.manifests`"),
+        ("deploy shop", "`kubectl apply -f FILE`"),
+        ("history", "`fairlead rollout history`"),
+        ("sites", "`fairlead status`"),
+        ("alerts", "`fairlead notify`"),
+        ("tenant create shop", "`spec.tenants`"),
+        ("push shop:1", "`fairlead images push`"),
+        ("invite ada", "`fairlead user invite"),
+        ("pods", "kubectl"),
+        ("whoami", "`fairlead user context show`"),
         ("addon enable ingress", "`spec.addons`"),
         ("upgrade", "`fairlead update`"),
         ("upgrade", "`fairlead install HOST --upgrade`"),
         ("add web-4", "`fairlead node add [USER@]HOST`"),
-        ("images registry login example.com", "`fairlead registry set`"),
+        ("images registry login example.com", "`fairlead images registry set`"),
         ("cluster certs rotate-ca", "--ca all"),
         ("drain web-1", "`fairlead node drain NODE`"),
         ("scale web", "`fairlead kubeconfig --merge`"),
@@ -93,8 +102,8 @@ def test_aliases_resolve_to_fairlead_commands(typed: str, meant: str) -> None:
         ("edit cluster lab", "`fairlead plan`"),
         ("cluster restore lab", "`fairlead volume restore CLAIM`"),
         ("server --cluster-reset", "`fairlead cluster recover CLUSTER`"),
-        ("etcd-snapshot save", "`fairlead snapshot create CLUSTER`"),
-        ("registry login example.com", "`fairlead registry set`"),
+        ("etcd-snapshot save", "`fairlead backup snapshot create CLUSTER`"),
+        ("registry login example.com", "`fairlead images registry set`"),
     ],
 )
 def test_unsupported_command_suggests_alternative(typed: str, instead: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -102,6 +111,29 @@ def test_unsupported_command_suggests_alternative(typed: str, instead: str, caps
     stderr = capsys.readouterr().err
     assert "does not exist.\n" in stderr
     assert instead in stderr
+
+
+@pytest.mark.parametrize(
+    ("typed", "suggested"), [("snapshto", "'backup snapshot'"), ("certz", "'cluster certs'"), ("node acept", "")]
+)
+def test_typo_suggests_only_visible_spellings(typed: str, suggested: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.main(typed.split()) == 1
+    assert capsys.readouterr().err.partition("Did you mean ")[2].partition("?")[0] == suggested
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+def test_kubernetes_manifest_instead_of_a_spec_points_to_kubectl(copies, tmp_path, capsys):
+    manifest = tmp_path / "app.yaml"
+    manifest.write_text("---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n" * copies)
+    assert main.main(["cluster", "validate", str(manifest)]) == 1
+    assert "`kubectl apply -f FILE`" in capsys.readouterr().err
+
+
+def test_unreadable_context_is_not_part_of_the_suggested_command(tmp_path, capsys):
+    broken = tmp_path / "broken.json"
+    broken.write_text("{")
+    assert main.main(["--context", str(broken), "node", "ls"]) == 1
+    assert "`fairlead user create`" in capsys.readouterr().err
 
 
 def test_help_command_equals_help_flag(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,4 @@
-"""The output of `fairlead provision` joins a server exactly once, whatever happens during its first boot."""
+"""The output of `fairlead node provision` joins a server exactly once, whatever happens during its first boot."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table of `fairlead top`."""
+"""The table of `fairlead fleet top`."""
 
 import pytest
 from textual.app import App

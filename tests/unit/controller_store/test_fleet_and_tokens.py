@@ -48,7 +48,7 @@ async def test_a_token_is_found_by_its_secret_and_listed_newest_first(store: Sto
 async def test_a_token_works_once(store: Store) -> None:
     await store.write(lambda r: r.tokens.add(TOKEN))
     await store.write(lambda r: r.tokens.use("t1", "node-1", 150.0))
-    with pytest.raises(Refused, match=r"used up.*fairlead token create"):
+    with pytest.raises(Refused, match=r"used up.*fairlead node token create"):
         await store.write(lambda r: r.tokens.use("t1", "node-2", 151.0))
     await store.write(lambda r: r.tokens.use("t1", "node-1", 152.0))
     used = await store.read(lambda r: r.tokens.get("t1"))
@@ -81,7 +81,7 @@ async def test_expired_or_revoked_token_is_rejected(store: Store) -> None:
 
 @pytest.mark.parametrize("act", ["use", "revoke"])
 async def test_unknown_token_raises_missing(store: Store, act: str) -> None:
-    with pytest.raises(Missing, match="fairlead token ls"):
+    with pytest.raises(Missing, match="fairlead node token ls"):
         await store.write(lambda r: r.tokens.use("x", "n", 1.0) if act == "use" else r.tokens.revoke("x", 1.0))
 
 

@@ -1,4 +1,4 @@
-"""The output of `fairlead provision` passes the validators of cloud-init and Ignition.
+"""The output of `fairlead node provision` passes the validators of cloud-init and Ignition.
 
 The validators are downloaded from Debian, PyPI and the Go proxy, so this file is not part of `make test`. Nothing is
 installed, because cloud-init would configure the local machine.

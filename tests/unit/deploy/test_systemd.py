@@ -1,4 +1,4 @@
-"""The units run exactly what the documentation and `fairlead token create` say, and nothing else."""
+"""The units run exactly what the documentation and `fairlead node token create` say, and nothing else."""
 
 from __future__ import annotations
 

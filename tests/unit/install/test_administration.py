@@ -1,4 +1,4 @@
-"""`fairlead controller` replaces the workstation's files in a command with the server's."""
+"""`fairlead fleet controller` replaces the workstation's files in a command with the server's."""
 
 import base64
 from contextlib import nullcontext
@@ -105,7 +105,7 @@ def test_invalid_command_contacts_no_server(calls, line):
 def test_subcommands_accept_the_options_of_the_controller():
     inventory = collect_inventory()
     for name in ("admin-cert", "backup", "restore", "set-address", "version"):
-        missing = inventory[f"fairlead-controller {name}"].takes - inventory[f"fairlead controller {name}"].takes
+        missing = inventory[f"fairlead-controller {name}"].takes - inventory[f"fairlead fleet controller {name}"].takes
         assert missing <= {"--data VALUE", "--database-url-file VALUE", "--drill"}
 
 

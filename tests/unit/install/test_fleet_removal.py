@@ -1,4 +1,4 @@
-"""`fairlead uninstall` keeps a fleet's data and its backups, unless the user requests their deletion."""
+"""`fairlead fleet uninstall` keeps a fleet's data and its backups, unless the user requests their deletion."""
 
 from unittest.mock import Mock
 

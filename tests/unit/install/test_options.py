@@ -1,4 +1,4 @@
-"""The options and the spec file determine what `install` and `controller restore` put on a server."""
+"""The options and the spec file determine what `install` and `fleet controller restore` put on a server."""
 
 from contextlib import nullcontext
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""`fairlead uninstall` deletes only Fairlead's data, and only the data that its plan names."""
+"""`fairlead fleet uninstall` deletes only Fairlead's data, and only the data that its plan names."""
 
 import subprocess
 import sys
@@ -30,7 +30,7 @@ def host(tmp_path):
 
 def uninstall(host, destroy_data):
     """Run the plan, and return the paths whose deletion it announced."""
-    plan = plan_removal([build_server(host=host)], FleetAccess("fairlead uninstall"), destroy_data)
+    plan = plan_removal([build_server(host=host)], FleetAccess("fairlead fleet uninstall"), destroy_data)
     for step in plan.steps:
         step.action(print)
     return {change.partition("DELETE ")[2] for change in plan.changes[host.name]} - {""}

@@ -76,4 +76,4 @@ def test_install_on_the_survivors_creates_no_fleet_and_names_the_takeover():
     failures = list(check_fleet(survivors, fleet_id=""))
 
     assert [(failure.server, failure.check) for failure in failures] == [(server, "fleet") for server in survivors]
-    assert "fairlead controller --host web-2 restore" in failures[0].message
+    assert "fairlead fleet controller --host web-2 restore" in failures[0].message

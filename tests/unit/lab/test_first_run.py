@@ -21,7 +21,7 @@ from fairlead_cli.lab.images.image_source import COMPONENTS, OPTIONAL_IMAGES, Im
 from fairlead_cli.lab.images.preparation import BuildEstimate, choose_quick_addons, prepare_images
 from fairlead_cli.lab.images.selection import ADDON_SET_IMAGES, ImageSelection, select_images
 from fairlead_cli.lab.lock import lock_lab
-from fairlead_cli.lab.names import AddonSet, ImageOrigin, Lab, PodRuntime
+from fairlead_cli.lab.names import AddonSet, Lab, LabImageOrigin, PodRuntime
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.main import main
@@ -150,7 +150,7 @@ def test_origin_is_decided_once_for_all_builds_and_later_runs(monkeypatch: pytes
     settings.save_addons(LAB, AddonSet.BASIC)
     source = ImageSource()
     selection, estimate = prepare_images(LAB, source)
-    assert source.origin is settings.load_image_origin(LAB.name) is ImageOrigin.UPSTREAM
+    assert source.origin is settings.load_image_origin(LAB.name) is LabImageOrigin.UPSTREAM
     assert selection.deferred == ADDON_SET_IMAGES[AddonSet.BASIC]
     assert "localStorage" not in list_enabled_addons(prepare_spec(LAB))
     [notice] = messages.format_estimate_notice(source.origin, estimate)
@@ -158,7 +158,7 @@ def test_origin_is_decided_once_for_all_builds_and_later_runs(monkeypatch: pytes
 
 
 def test_only_long_builds_show_an_estimate() -> None:
-    assert messages.format_estimate_notice(ImageOrigin.SOURCE, BuildEstimate(BuildCost(10), BuildCost(10))) == []
+    assert messages.format_estimate_notice(LabImageOrigin.SOURCE, BuildEstimate(BuildCost(10), BuildCost(10))) == []
     assert format_build_progress(BuildProgress("etcd", "", seconds_left=300)).endswith(", about 5 min left")
 
 
@@ -173,7 +173,7 @@ def test_nothing_is_built_or_started_before_the_preflight_checks_pass():
 
 
 @pytest.mark.parametrize(
-    ("origin", "addons"), [(ImageOrigin.SOURCE, AddonSet.BASIC), (ImageOrigin.UPSTREAM, AddonSet.ALL)]
+    ("origin", "addons"), [(LabImageOrigin.SOURCE, AddonSet.BASIC), (LabImageOrigin.UPSTREAM, AddonSet.ALL)]
 )
 def test_quick_lab_omits_only_addons_that_must_be_compiled(tmp_path, monkeypatch, origin, addons):
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
@@ -187,10 +187,10 @@ def test_quick_lab_skips_the_helm_image_even_if_it_is_cached(tmp_path, monkeypat
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr(ImageSource, "list_available", lambda source, names: list(names))
     settings.save_addons(LAB, AddonSet.ALL)
-    quick, _ = prepare_images(LAB, ImageSource(origin=ImageOrigin.SOURCE), skips_helm=True)
+    quick, _ = prepare_images(LAB, ImageSource(origin=LabImageOrigin.SOURCE), skips_helm=True)
     assert quick.omitted == ("helm",)
     assert "images build --from source helm`" in " ".join(messages.format_notes(LAB, quick))
-    assert "helm" in prepare_images(LAB, ImageSource(origin=ImageOrigin.SOURCE))[0].initial
+    assert "helm" in prepare_images(LAB, ImageSource(origin=LabImageOrigin.SOURCE))[0].initial
 
 
 def test_runtime_changes_the_spec_and_only_containerd_builds_its_image(tmp_path, monkeypatch):
@@ -200,6 +200,6 @@ def test_runtime_changes_the_spec_and_only_containerd_builds_its_image(tmp_path,
         LAB.spec_changed_marker.unlink()
         settings.save_runtime(LAB, runtime)
         assert not LAB.spec_changed_marker.exists()
-        selection, _ = prepare_images(LAB, ImageSource(origin=ImageOrigin.SOURCE))
+        selection, _ = prepare_images(LAB, ImageSource(origin=LabImageOrigin.SOURCE))
         assert "containerd" in (selection.initial if runtime is PodRuntime.CONTAINERD else selection.omitted)
         assert yaml.safe_load(prepare_spec(LAB).read_text())["spec"].get("runtime", "docker") == runtime

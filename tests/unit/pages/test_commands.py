@@ -12,7 +12,9 @@ from typing import Any
 import pytest
 import typer
 
+from fairlead_cli.framework.aliases import RENAMED_OPTIONS
 from fairlead_cli.main import app as fairlead
+from fairlead_cli.recovery.choices import Loss, Situation, list_templates
 from fairlead_controller.app import app as controller
 from fairlead_testing.doc_pages import PAGES, ROOT, format_page_path, list_code_lines, list_inline_code
 from fairlead_testing.source_texts import iter_strings, list_ast_nodes
@@ -25,6 +27,10 @@ PROGRAMS: dict[str, Any] = {
 MISSING_ARGUMENT_ERRORS = ("MissingParameter", "BadOptionUsage")
 """The errors of a command that only lacks an argument."""
 IMAGE = re.compile(r"fairlead/controller:[0-9.]+")
+MENTION = re.compile(r"(?<![\w/.=-])fairlead(?: --context \S+)?((?: [a-z][a-z0-9-]*)+)")
+"""The subcommands after the CLI's name, in any text."""
+PLUGIN_COMMAND = "credential"
+"""Only kubectl runs this command, so it has no visible spelling."""
 
 
 def iter_calls(line: str) -> Iterator[list[str]]:
@@ -69,6 +75,67 @@ def find_usage_error(call: Sequence[str], is_complete: bool = True) -> str:
     except typer.Exit as exit_request:
         return f"exit code {exit_request.exit_code}" if exit_request.exit_code else ""
     return ""
+
+
+def find_hidden_spelling(words: Sequence[str]) -> str:
+    """Return the first subcommand in `words` that works although `--help` does not list it, or an empty string."""
+    command = PROGRAMS["fairlead"]
+    context = None
+    for index, word in enumerate(words):
+        if not hasattr(command, "resolve_command"):
+            break
+        listed = command.commands.get(word)
+        context = command.make_context(command.name, [], parent=context, resilient_parsing=True)
+        try:
+            _, command, _ = command.resolve_command(context, list(words[index:]))
+        except FairleadError:
+            break
+        if command is not None and (listed is None or listed.hidden) and word not in (PLUGIN_COMMAND, "help"):
+            return word
+    return ""
+
+
+def iter_texts() -> Iterator[tuple[str, str]]:
+    """Yield the file name and content of everything that suggests commands to users."""
+    yield from iter_strings()
+    shipped = ("controller/**/*.html", "deploy/**/*.yaml", "deploy/**/*.sh", "proto/**/*.proto", "install.sh")
+    for file in (*PAGES, *(file for pattern in shipped for file in ROOT.glob(pattern))):
+        text = re.sub("^Short form: .*", "", file.read_text(encoding="utf-8"), flags=re.MULTILINE)
+        yield format_page_path(file), re.sub(r"(?<=fairlead)\n *(?=[a-z -]+`)", " ", text)
+
+
+def test_only_visible_spellings_are_suggested() -> None:
+    mentions = {mention: file for file, text in iter_texts() for mention in MENTION.findall(text)}
+    assert len(mentions) > 200
+    assert [(file, mention) for mention, file in mentions.items() if find_hidden_spelling(mention.split())] == []
+
+
+def test_only_visible_options_are_suggested() -> None:
+    renamed = re.compile(rf"\bfairlead [^`\n]*(?:{'|'.join(RENAMED_OPTIONS)})\b")
+    assert [(file, mention) for file, text in iter_texts() for mention in renamed.findall(text)] == []
+
+
+@pytest.mark.parametrize(
+    ("line", "hidden"),
+    [
+        ("snapshot ls", "snapshot"),
+        ("token create", "token"),
+        ("node accept", "accept"),
+        ("node list", "list"),
+        ("get nodes", "get"),
+        ("backup snapshot ls main", ""),
+        ("is a program", ""),
+    ],
+)
+def test_hidden_spelling_is_detected(line: str, hidden: str) -> None:
+    assert find_hidden_spelling(line.split()) == hidden
+
+
+@pytest.mark.parametrize("loss", Loss)
+def test_restore_suggests_valid_and_visible_commands(loss: Loss) -> None:
+    for step in list_templates(loss, Situation()):
+        assert find_usage_error(["fairlead", *step.arguments]) == ""
+        assert find_hidden_spelling(step.arguments) == ""
 
 
 @pytest.mark.parametrize("page", PAGES, ids=format_page_path)

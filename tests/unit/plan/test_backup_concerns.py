@@ -56,7 +56,7 @@ def test_working_backups_have_no_concerns(status: BackupStatus) -> None:
 @pytest.mark.parametrize(
     ("status", "terms"),
     [
-        (build_status(), "no available ... `fairlead snapshot create lab`"),
+        (build_status(), "no available ... `fairlead backup snapshot create lab`"),
         (build_status(EARLIER), f"overdue ... {EARLIER.name}"),
         (build_status(replace(FRESH, verification=FAILED), EARLIER), f"{FRESH.name} ... not open ... {EARLIER.name}"),
         (build_status(build_snapshot_record(NOW - 2 * HOUR, verification=None)), "not verified ... snapshot verify"),

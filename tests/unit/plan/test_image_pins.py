@@ -212,7 +212,7 @@ def test_an_empty_registry_changes_no_node_and_names_the_bundle(fleet: FakeFleet
             world.snapshot(), "images-not-applied", "images-missing", lookup_image=restored.get_platform_images
         )
         assert (world.plan(), concern.subject) == ((), MISSING_IMAGES)
-        assert all(term in concern.cure for term in ("fairlead bundle import", RELEASE.version, f"for {lost}."))
+        assert all(term in concern.cure for term in ("fairlead images bundle import", RELEASE.version, f"for {lost}."))
         import_images(restored, platform=platform)
     accept_revision(world, restored)
     assert (world.plan(), list_warnings(world, restored)) == ((), [])

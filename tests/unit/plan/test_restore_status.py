@@ -40,7 +40,7 @@ def list_commands(concerns: tuple[Concern, ...]) -> list[str]:
     [
         (["lab-1"], "fairlead node replace lab-1"),
         (["lab-1", "lab-2"], "fairlead cluster recover lab"),
-        (["lab-1", "lab-2", "lab-3"], f"fairlead snapshot restore {RECORD.name}"),
+        (["lab-1", "lab-2", "lab-3"], f"fairlead backup snapshot restore {RECORD.name}"),
     ],
 )
 def test_lost_control_plane_nodes_name_the_command_that_applies(lost: list[str], command: str) -> None:
@@ -49,14 +49,14 @@ def test_lost_control_plane_nodes_name_the_command_that_applies(lost: list[str],
 
 def test_lost_control_plane_without_snapshot_suggests_an_exported_file() -> None:
     concerns = list_concerns(build_world_without("lab-1", "lab-2", "lab-3").snapshot(), APPLIED)
-    assert list_commands(concerns) == ["fairlead snapshot restore --from-file FILE --cluster lab"]
+    assert list_commands(concerns) == ["fairlead backup snapshot restore --from-file FILE --cluster lab"]
 
 
 def test_restored_controller_without_any_node_also_suggests_a_snapshot() -> None:
     world = build_world_without("lab-1", "lab-2", "lab-3", "lab-4")
     world.nodes = tuple(replace(node, recovery=NodeRecovery.UNSEEN) for node in world.nodes)
     concerns = list_concerns(world.snapshot(), APPLIED, {}, [RECORD])
-    assert list_commands(concerns) == ["fairlead fleet show", f"fairlead snapshot restore {RECORD.name}"]
+    assert list_commands(concerns) == ["fairlead fleet show", f"fairlead backup snapshot restore {RECORD.name}"]
 
 
 def test_running_recovery_reports_its_phase_instead_of_quorum_loss() -> None:
@@ -79,7 +79,9 @@ def test_member_that_fails_during_a_restore_is_not_advised_to_be_replaced() -> N
     world.run_until("start-etcd")
     assert list_concerns(world.snapshot(), RESTORING) == ()
     world.away = {"lab-2"}
-    assert list_commands(list_concerns(world.snapshot(), RESTORING)) == [f"fairlead snapshot restore {RECORD.name}"]
+    assert list_commands(list_concerns(world.snapshot(), RESTORING)) == [
+        f"fairlead backup snapshot restore {RECORD.name}"
+    ]
 
 
 def test_restore_that_cannot_roll_back_is_an_error() -> None:
@@ -98,4 +100,4 @@ def test_completed_recovery_warns_about_lost_nodes_and_later_about_its_confirmat
     assert (lost.nodes, lost.warning) == (("lab-1", "lab-2"), True)
     assert list_backup_concerns(world.cluster, BackupStatus(), NOW + 3600) == ()
     concerns = list_backup_concerns(world.cluster, BackupStatus(), NOW + 2 * 86_400)
-    assert list_commands(concerns) == ["fairlead snapshot confirm lab"]
+    assert list_commands(concerns) == ["fairlead backup snapshot confirm lab"]

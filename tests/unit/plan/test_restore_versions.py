@@ -91,7 +91,7 @@ def test_refused_rollback_names_the_newest_usable_snapshot_of_the_old_version() 
     with pytest.raises(Refused) as refusal:
         check_minor_version(AFTER, BEFORE, snapshots)
     assert refusal.value.reason == Reason.UPGRADE_IRREVERSIBLE
-    assert "`fairlead snapshot restore usable`" in refusal.value.next_step
+    assert "`fairlead backup snapshot restore usable`" in refusal.value.next_step
 
 
 def test_registry_keeps_recent_revisions_and_those_of_an_upgrade_and_of_older_snapshots() -> None:

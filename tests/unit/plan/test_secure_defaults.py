@@ -186,7 +186,7 @@ def test_plan_has_one_note_per_changed_setting() -> None:
 def test_plan_of_a_new_cluster_reports_only_the_defaults_that_do_not_apply() -> None:
     assert [*list_security_notes(None, replace(build_cluster(), born_secure=True))] == []
     [note] = list_security_notes(None, build_cluster())
-    assert "fairlead agents upgrade" in note
+    assert "fairlead fleet agents upgrade" in note
     with_own_flag = replace(build_cluster(**with_flags({"oidc-issuer-url": "https://a.example"})), born_secure=True)
     [note] = list_security_notes(None, with_own_flag)
     assert "oidc-issuer-url" in note

@@ -42,7 +42,7 @@ def without_connection(state, node):
     [
         (OLD_VERSION, NEW_VERSION, None),
         (OLD_VERSION, "v1.38.0", catalog.list_minor_releases("v1.37")[-1]),
-        (NEW_VERSION, OLD_VERSION, "fairlead snapshot restore"),
+        (NEW_VERSION, OLD_VERSION, "fairlead backup snapshot restore"),
     ],
 )
 def test_only_the_next_minor_version_is_allowed(state, old, new, advice):

@@ -90,7 +90,7 @@ def test_encryption_of_a_running_cluster_cannot_change(before, after):
     ("network", "capabilities", "missing", "command"),
     [
         (ENCRYPTED, CURRENT, ("wireguard",), "modprobe wireguard"),
-        (ENCRYPTED, OLD, (), "fairlead agents upgrade"),
+        (ENCRYPTED, OLD, (), "fairlead fleet agents upgrade"),
         (ENCRYPTED, CURRENT, ("vxlan",), ""),
         ({}, OLD, ("wireguard",), ""),
     ],

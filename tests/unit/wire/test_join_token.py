@@ -32,7 +32,7 @@ def test_token_round_trips(digest: bytes, random: bytes) -> None:
 def test_invalid_token_error_includes_cause_and_remedy(text: str, what: str) -> None:
     with pytest.raises(Invalid, match=what) as caught:
         parse_token(text)
-    assert "fairlead token create" in caught.value.next_step
+    assert "fairlead node token create" in caught.value.next_step
 
 
 def test_a_token_does_not_show_its_secret() -> None:

@@ -6,8 +6,9 @@ The backup is created while no controller runs. A rollback then has three cases:
 - It has served, but has not changed the schema. The old controller keeps the database.
 - Otherwise, agents can be ahead of the backup. `fairlead-controller restore` runs, and an admin must confirm it.
 
-If that fails, no controller runs, and the updater retries until the cause is fixed. `fairlead controller restore` can
-end this state: it stops the updater, restores another backup, and replaces the marker file `prepared` with `aborted`.
+If that fails, no controller runs, and the updater retries until the cause is fixed. `fairlead fleet controller restore`
+can end this state: it stops the updater, restores another backup, and replaces the marker file `prepared` with
+`aborted`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`fairlead audit`: ls, follow, verify."""
+"""`fairlead user audit`: ls, follow, verify."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ app = create_group_app("audit", "View, export and verify the audit log.")
 
 
 @app.command(
-    "ls", epilog=format_examples("fairlead audit ls --user maria", "fairlead audit ls --all -o json > audit.jsonl")
+    "ls",
+    epilog=format_examples("fairlead user audit ls --user maria", "fairlead user audit ls --all -o json > audit.jsonl"),
 )
 def ls(
     context: typer.Context,
@@ -68,7 +69,9 @@ def ls(
     run_with_client(context, work)
 
 
-@app.command(epilog=format_examples("fairlead audit follow", "fairlead audit follow --after 0 -o json > audit.jsonl"))
+@app.command(
+    epilog=format_examples("fairlead user audit follow", "fairlead user audit follow --after 0 -o json > audit.jsonl")
+)
 def follow(
     context: typer.Context,
     user: UserOption = "",
@@ -97,7 +100,7 @@ def follow(
     run_with_client(context, work)
 
 
-@app.command(epilog=format_examples("fairlead audit verify", "fairlead audit verify --file audit.jsonl"))
+@app.command(epilog=format_examples("fairlead user audit verify", "fairlead user audit verify --file audit.jsonl"))
 def verify(
     context: typer.Context,
     file: Annotated[
@@ -106,7 +109,8 @@ def verify(
             "--file",
             "-f",
             metavar="FILE",
-            help="Also compare the audit log with this file, an earlier export from `fairlead audit ls --all -o json`.",
+            help="Also compare the audit log with this file, an earlier export from "
+            "`fairlead user audit ls --all -o json`.",
         ),
     ] = None,
     output: OutputOption = OutputFormat.TABLE,
@@ -147,7 +151,8 @@ def _verify_export(file: Path) -> tuple[int, ChainVerifier]:
     first = next(lines, None)
     if first is None or not first.number:
         raise Invalid(
-            f"{file} contains no audit log entries.", "Export the audit log with `fairlead audit ls --all -o json`."
+            f"{file} contains no audit log entries.",
+            "Export the audit log with `fairlead user audit ls --all -o json`.",
         )
     verifier = ChainVerifier(AuditLine(first.number - 1, hash=first.previous) if first.number > 1 else None)
     verifier.verify_lines(chain([first], lines))
@@ -196,7 +201,7 @@ def _parse_line(text: str, location: str) -> AuditLine:
     except (ValueError, TypeError):
         raise Invalid(
             f"{location} is not a valid audit log entry.",
-            "Each line must be one JSON object. Export the audit log with `fairlead audit ls --all -o json`.",
+            "Each line must be one JSON object. Export the audit log with `fairlead user audit ls --all -o json`.",
         ) from None
 
 

@@ -1,4 +1,4 @@
-"""`fairlead context`: ls, show, use, rm. Needs no controller."""
+"""`fairlead user context`: ls, show, use, rm. Needs no controller."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from fairlead_wire.errors import Invalid, Missing
 app = create_group_app("context", "Manage contexts (saved controller connections).")
 
 
-@app.command("ls", epilog=format_examples("fairlead context ls", "fairlead context ls -o json"))
+@app.command("ls", epilog=format_examples("fairlead user context ls", "fairlead user context ls -o json"))
 def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List contexts.
 
@@ -42,7 +42,7 @@ def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> N
     print_list(output, summaries, contexts.names(), lambda _: _format_contexts_table(summaries))
 
 
-@app.command(epilog=format_examples("fairlead context show", "fairlead context show lab"))
+@app.command(epilog=format_examples("fairlead user context show", "fairlead user context show lab"))
 def show(
     context: typer.Context,
     name: Annotated[str, typer.Argument(metavar="[CONTEXT]", help="Context name. Default: the current context.")] = "",
@@ -62,9 +62,9 @@ def show(
     print_out(format_fields([*rows, ("Fleet", selected.fleet_id), ("File", selected.file)]))
 
 
-@app.command(epilog=format_examples("fairlead context use lab"))
+@app.command(epilog=format_examples("fairlead user context use lab"))
 def use(
-    name: Annotated[str, typer.Argument(metavar="CONTEXT", help="Context name, from `fairlead context ls`.")],
+    name: Annotated[str, typer.Argument(metavar="CONTEXT", help="Context name, from `fairlead user context ls`.")],
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Switch to another context."""
@@ -72,9 +72,9 @@ def use(
     print_result(output, {"name": name}, lambda: f"Switched to context {name}.")
 
 
-@app.command(epilog=format_examples("fairlead context rm spare"))
+@app.command(epilog=format_examples("fairlead user context rm spare"))
 def rm(
-    name: Annotated[str, typer.Argument(metavar="CONTEXT", help="Context name, from `fairlead context ls`.")],
+    name: Annotated[str, typer.Argument(metavar="CONTEXT", help="Context name, from `fairlead user context ls`.")],
     yes: YesFlag = False,
     dry_run: DryRunFlag = False,
     output: OutputOption = OutputFormat.TABLE,
@@ -85,7 +85,7 @@ def rm(
     """
     if dry_run:
         if not (path := contexts.context_path(name)).exists():
-            raise Missing(f"Context {name!r} not found.", "Run `fairlead context ls` to list contexts.")
+            raise Missing(f"Context {name!r} not found.", "Run `fairlead user context ls` to list contexts.")
         exit_with_preview(output, {"name": name}, f"This will delete context {name} and its private key: {path}")
     confirm_on_terminal(f"Delete context {name} and its private key?", yes)
     contexts.remove(name)

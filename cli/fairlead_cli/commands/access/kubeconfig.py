@@ -219,7 +219,7 @@ async def _choose_routes(client: Client, cluster: str, config: Kubeconfig) -> No
     if not await route_kubeconfig(client, cluster, config, ca_bundle, emergency.config if emergency else {}, merged):
         print_err(
             f"Warning: No API server of cluster {cluster} responds to this machine. Allow TCP port {API_SERVER_PORT}, "
-            "and run the command again. Or use `fairlead tunnel`."
+            "and run the command again. Or use `fairlead cluster tunnel`."
         )
     elif default["server"] != own and len(config["contexts"]) == 1:
         print_err(describe_detour(own, default["server"]))
@@ -250,11 +250,11 @@ async def _create_static_kubeconfig(client: Client, access: AccessRequest, secon
                 "(operators) or --tenant (tenant admins)."
             )
         elif error.reason == Reason.CLUSTER_NOT_FOUND and access.cluster in _LIST_VERBS:
-            error.next_step = "Run `fairlead kubeconfigs` to list static kubeconfigs."
+            error.next_step = "Run `fairlead cluster kubeconfigs` to list static kubeconfigs."
         raise
     print_err(
         "Warning: A static kubeconfig cannot be revoked, so store it like a password. To invalidate it before it "
-        f"expires, you must rotate the CA with `fairlead certs rotate {access.cluster} --ca cluster`."
+        f"expires, you must rotate the CA with `fairlead cluster certs rotate {access.cluster} --ca cluster`."
     )
     return config, f"static, expires at {format_local_time(expiry)}"
 

@@ -1,4 +1,4 @@
-"""`fairlead kubeconfigs`: lists the static kubeconfigs that were issued."""
+"""`fairlead cluster kubeconfigs`: lists the static kubeconfigs that were issued."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ app = create_command_app()
 
 @app.command(
     epilog=format_examples(
-        "fairlead kubeconfigs", "fairlead kubeconfigs main --user ben", "fairlead kubeconfigs main -o json"
+        "fairlead cluster kubeconfigs",
+        "fairlead cluster kubeconfigs main --user ben",
+        "fairlead cluster kubeconfigs main -o json",
     )
 )
 def kubeconfigs(

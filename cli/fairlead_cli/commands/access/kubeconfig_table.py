@@ -41,14 +41,14 @@ def format_remaining_kubeconfigs(entries: Sequence[IssuedKubeconfig], name: str,
         for entry in latest
     ]
     if omitted := len(entries) - len(latest):
-        lines.append(f"  and {omitted} more: run `{program} kubeconfigs --user {shlex.quote(name)}`")
+        lines.append(f"  and {omitted} more: run `{program} cluster kubeconfigs --user {shlex.quote(name)}`")
     return "\n".join(("These static kubeconfigs remain valid:", *lines, format_rotation_hint(entries, program)))
 
 
 def format_rotation_hint(entries: Sequence[IssuedKubeconfig], program: str) -> str:
     """Return the commands that invalidate these kubeconfigs."""
     clusters = sorted({get_short_name(entry.cluster) for entry in entries})
-    commands = "".join(f"\n  {program} certs rotate {cluster} --ca cluster" for cluster in clusters)
+    commands = "".join(f"\n  {program} cluster certs rotate {cluster} --ca cluster" for cluster in clusters)
     return f"To invalidate all static kubeconfigs of a cluster, rotate its CA:{commands}"
 
 

@@ -51,7 +51,7 @@ app = create_command_app()
 def login(
     context: typer.Context,
     address: Annotated[
-        str, typer.Argument(metavar="ADDRESS", help="Login address for single sign-on, from `fairlead sso show`.")
+        str, typer.Argument(metavar="ADDRESS", help="Login address for single sign-on, from `fairlead user sso show`.")
     ] = "",
     name: Annotated[
         str,
@@ -99,7 +99,7 @@ def login(
     With single sign-on, pass the login address the first time. When your session expires, run `fairlead login` without
     arguments to log in to the same context again.
 
-    To log in to an image registry, use `fairlead registry set`.
+    To log in to an image registry, use `fairlead images registry set`.
     """
     has_sso_options = bool(address or role or tenant) or device is not None or port != DEFAULT_REDIRECT_PORT
     if invitation and has_sso_options:
@@ -111,36 +111,27 @@ def login(
     if invitation:
         new_context = _log_in_with_invitation(_read_input(), name, force)
     elif has_sso_options:
-        new_context = _log_in_with_sso(address, previous, name, force, options)
+        if (sso_context := _try_sso_login(address, previous, name, force, options)) is None:
+            raise _build_address_error(address)
+        new_context = sso_context
     else:
-        new_context = _log_in_with_input(previous, name, force, options)
+        # A piped invitation is used in any context. At a terminal, an SSO context needs no input.
+        text = "" if previous and sys.stdin.isatty() else _read_input()
+        new_context = _try_sso_login(text, previous, name, force, options) or _log_in_with_invitation(text, name, force)
     contexts.save(new_context)
     contexts.use(new_context.name)
     _print_login(new_context, output)
 
 
-def _log_in_with_sso(
-    argument: str, previous: contexts.Context | None, name: str, force: bool, options: LoginOptions
-) -> contexts.Context:
-    """Log in at the address in `argument`. Without an argument, log in to the `previous` SSO context again."""
-    if previous and not argument.strip():
-        return asyncio.run(log_in_again(previous, options))
-    if address := find_login_address(normalize_invisible(argument)):
-        return _log_in_at_address(address, name, force, options)
-    raise _build_address_error(argument)
-
-
-def _log_in_with_input(
-    previous: contexts.Context | None, name: str, force: bool, options: LoginOptions
-) -> contexts.Context:
-    """Log in with a pasted invitation or login address. Without input, log in to the `previous` SSO context again."""
-    # A piped invitation is used in any context. At a terminal, an SSO context needs no input.
-    text = "" if previous and sys.stdin.isatty() else _read_input()
+def _try_sso_login(
+    text: str, previous: contexts.Context | None, name: str, force: bool, options: LoginOptions
+) -> contexts.Context | None:
+    """Log in at the address in `text`, or without text to the `previous` SSO context. Return None for other text."""
     if previous and not text.strip():
         return asyncio.run(log_in_again(previous, options))
     if address := find_login_address(normalize_invisible(text)):
         return _log_in_at_address(address, name, force, options)
-    return _log_in_with_invitation(text, name, force)
+    return None
 
 
 def _print_login(new_context: contexts.Context, output: OutputFormat) -> None:
@@ -199,7 +190,7 @@ def _build_address_error(argument: str) -> Invalid:
         )
     return Invalid(
         "The login address is incomplete." if argument else "The context does not use single sign-on.",
-        "Pass the address that `fairlead sso show` prints, from `FLS1` through the port number.",
+        "Pass the address that `fairlead user sso show` prints, from `FLS1` through the port number.",
     )
 
 

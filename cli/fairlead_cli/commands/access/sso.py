@@ -1,4 +1,4 @@
-"""`fairlead sso`: set, show, unset, allow."""
+"""`fairlead user sso`: set, show, unset, allow."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from fairlead_wire.security.sso import USER_PREFIX
 from fairlead_wire.util.text_files import read_stream_text, read_text
 
 SET_TIMEOUT_SECONDS = 30.0
-OFF_MESSAGE = "Single sign-on is off. Run `fairlead sso set --help` to learn how to configure an OIDC provider."
+OFF_MESSAGE = "Single sign-on is off. Run `fairlead user sso set --help` to learn how to configure an OIDC provider."
 
 app = create_group_app("sso", "Manage single sign-on (OIDC) and group roles.")
 
@@ -29,8 +29,9 @@ app = create_group_app("sso", "Manage single sign-on (OIDC) and group roles.")
 @app.command(
     "set",
     epilog=format_examples(
-        "fairlead sso set https://dex.example.com --client-id fairlead --group platform=admin",
-        "fairlead sso set https://id.example.com --client-id fl --client-secret-file - --group dev=operator:staging",
+        "fairlead user sso set https://dex.example.com --client-id fairlead --group platform=admin",
+        "fairlead user sso set https://id.example.com --client-id fl --client-secret-file - --group "
+        "dev=operator:staging",
     ),
 )
 def set_provider(
@@ -115,7 +116,7 @@ def set_provider(
         print_err(f"The new settings may grant less than before. Users logged out: {response.logged_out_users}.")
 
 
-@app.command(epilog=format_examples("fairlead sso show", "fairlead sso show -o json"))
+@app.command(epilog=format_examples("fairlead user sso show", "fairlead user sso show -o json"))
 def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
     """Show the settings and the login command for users.
 
@@ -127,7 +128,7 @@ def show(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> N
     print_result(output, to_plain(response), lambda: format_settings(response.settings) if is_on else OFF_MESSAGE)
 
 
-@app.command(epilog=format_examples("fairlead sso unset"))
+@app.command(epilog=format_examples("fairlead user sso unset"))
 def unset(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> None:
     """Remove the OIDC provider and log out its users.
 
@@ -141,7 +142,7 @@ def unset(context: typer.Context, output: OutputOption = OutputFormat.TABLE) -> 
         print_err(note)
 
 
-@app.command(epilog=format_examples("fairlead sso allow sso:ben@example.com"))
+@app.command(epilog=format_examples("fairlead user sso allow sso:ben@example.com"))
 def allow(
     context: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NAME", help="User name, from `fairlead user ls`.")],

@@ -42,7 +42,7 @@ CALL_SECONDS = 45.0
 """One call may wait for five requests to the provider."""
 SLOW_DOWN_SECONDS = 5  # RFC 8628, 3.5
 MAX_FAILED_POLLS = 3
-_NEW_ADDRESS_HINT = "Ask a fleet admin for the login command that `fairlead sso show` prints."
+_NEW_ADDRESS_HINT = "Ask a fleet admin for the login command that `fairlead user sso show` prints."
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""`fairlead token`: create, ls, revoke."""
+"""`fairlead node token`: create, ls, revoke."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ ApproveOption = Annotated[
 _UNIT_SECONDS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
 
 DEFAULT_IMAGE_ADVICE = (
-    "First load the agent image {} on the server: `fairlead bundle load FILE agent --to ssh://root@SERVER`."
+    "First load the agent image {} on the server: `fairlead images bundle load FILE agent --to ssh://root@SERVER`."
 )
 """The advice to show when an older controller sends none."""
 
@@ -74,13 +74,14 @@ app = create_group_app("token", "Manage join tokens.")
 
 @app.command(
     epilog=format_examples(
-        "fairlead token create --cluster main",
-        "fairlead token create --cluster main --label disk=ssd --label zone=a",
-        "fairlead token create --cluster main --count 12  # one join command for 12 servers",
-        "fairlead token create --cluster main --count 40 --label 'rack=1 if name=r1-*' --label 'size=big if cpus>=16'",
-        "fairlead token create --cluster main --count 40 --ttl 7d --approve  # each server requires approval",
-        "fairlead token create --cluster main --pool batch --count 20 --ttl 365d  # for an autoscaler",
-        "fairlead token create --cluster main --ttl 10m -o json | jq -r .command",
+        "fairlead node token create --cluster main",
+        "fairlead node token create --cluster main --label disk=ssd --label zone=a",
+        "fairlead node token create --cluster main --count 12  # one join command for 12 servers",
+        "fairlead node token create --cluster main --count 40 --label 'rack=1 if name=r1-*' --label 'size=big if "
+        "cpus>=16'",
+        "fairlead node token create --cluster main --count 40 --ttl 7d --approve  # each server requires approval",
+        "fairlead node token create --cluster main --pool batch --count 20 --ttl 365d  # for an autoscaler",
+        "fairlead node token create --cluster main --ttl 10m -o json | jq -r .command",
     )
 )
 def create(
@@ -126,7 +127,7 @@ def create(
     print_result(output, data, lambda: format_join_instructions(response, time.time(), long))
 
 
-@app.command("ls", epilog=format_examples("fairlead token ls", "fairlead token ls -o json"))
+@app.command("ls", epilog=format_examples("fairlead node token ls", "fairlead node token ls -o json"))
 def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List join tokens, newest first.
 
@@ -139,10 +140,10 @@ def ls(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> N
     print_list(output, [to_plain(token) for token in tokens], names, lambda _: format_tokens_table(tokens, time.time()))
 
 
-@app.command(epilog=format_examples("fairlead token revoke 3f2a91c07d"))
+@app.command(epilog=format_examples("fairlead node token revoke 3f2a91c07d"))
 def revoke(
     context: typer.Context,
-    identifier: Annotated[str, typer.Argument(metavar="ID", help="Token ID, from `fairlead token ls`.")],
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="Token ID, from `fairlead node token ls`.")],
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Revoke a join token.
@@ -178,7 +179,7 @@ def request_join_token(
             await client.call(client.tokens.RevokeToken, nodes_pb2.RevokeTokenRequest(name=response.token.name))
             raise Refused(
                 "The controller is too old to support --count.",
-                "Upgrade the controller, or run `fairlead token create` once for each server.",
+                "Upgrade the controller, or run `fairlead node token create` once for each server.",
             )
         if (list(response.token.label_rules), response.token.approve) != (rules, approve):
             await client.call(client.tokens.RevokeToken, nodes_pb2.RevokeTokenRequest(name=response.token.name))

@@ -332,7 +332,7 @@ def _list_users(context: typer.Context) -> list[pb.Person]:
 def _list_revocation_notes(response: pb.RevokePersonResponse, name: str, program: str) -> Iterator[str]:
     """Yield what a revocation changed in addition to the user's API access, and which access remains."""
     can_be_admin = response.person.role in (UserRole.ADMIN, "")  # An unseen user's role is unknown.
-    audit_command = f"`{program} audit ls --user {shlex.quote(name)}`"
+    audit_command = f"`{program} user audit ls --user {shlex.quote(name)}`"
     if not response.credential_ttl_seconds:  # an older controller
         if can_be_admin:
             yield f"Kubeconfigs and join tokens that this user created remain valid. Run {audit_command} to find them."

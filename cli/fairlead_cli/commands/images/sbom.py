@@ -79,7 +79,7 @@ def sbom(
     if not stored:
         raise Missing(
             "The fleet's registry has none of the selected images.",
-            "Run `fairlead bundle import FILE` with the bundle that the images came from.",
+            "Run `fairlead images bundle import FILE` with the bundle that the images came from.",
         )
     entries = run_with_client(context, lambda client: _scan_images(client, cluster, stored))
     fairlead = version("fairlead")

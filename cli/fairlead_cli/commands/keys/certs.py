@@ -1,4 +1,4 @@
-"""`fairlead certs`: lists and rotates the certificates and certificate authorities (CAs) of a cluster."""
+"""`fairlead cluster certs`: lists and rotates the certificates and certificate authorities (CAs) of a cluster."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ from fairlead_wire.errors import Invalid
 
 PAGE_SIZE = 1000
 LS_EXAMPLES = format_examples(
-    "fairlead certs ls",
-    "fairlead certs ls -o json | jq '.credentials[] | select(.renewed_by == \"none\")'",
-    "fairlead certs ls -o json | jq '.certificates[] | select(.state != \"valid\")'",
+    "fairlead cluster certs ls",
+    "fairlead cluster certs ls -o json | jq '.credentials[] | select(.renewed_by == \"none\")'",
+    "fairlead cluster certs ls -o json | jq '.certificates[] | select(.state != \"valid\")'",
 )
 ROTATE_EXAMPLES = format_examples(
-    "fairlead certs rotate main                         # reissue the nodes' certificates",
-    "fairlead certs rotate main --ca cluster --dry-run  # show restarts and dependents",
-    "fairlead certs rotate main --ca etcd --ca front-proxy --yes main",
-    "fairlead certs rotate main --ca all --yes main --pause-before-drop",
+    "fairlead cluster certs rotate main                         # reissue the nodes' certificates",
+    "fairlead cluster certs rotate main --ca cluster --dry-run  # show restarts and dependents",
+    "fairlead cluster certs rotate main --ca etcd --ca front-proxy --yes main",
+    "fairlead cluster certs rotate main --ca all --yes main --pause-before-drop",
 )
 
 app = create_group_app("certs", "List and rotate certificates and CAs.")
@@ -52,7 +52,7 @@ def list_certificates(context: typer.Context, name: ClusterName, output: OutputO
     """List certificates, CAs and tokens with their expiry.
 
     Shows the cluster's certificate authorities (CAs) and keys, and the certificates on each node. Agents renew their
-    certificates at half of the lifetime. CAs are replaced only by `fairlead certs rotate --ca`.
+    certificates at half of the lifetime. CAs are replaced only by `fairlead cluster certs rotate --ca`.
 
     The last table has the contexts, kubeconfigs, tokens and other certificates, with the program that renews each. A
     client renews only while it is in use. Only fleet admins see the whole table.
@@ -99,12 +99,12 @@ def rotate(
         run_with_client(context, emergency_kubeconfig.refresh_all)
 
 
-@app.command(epilog=format_examples("fairlead certs dependents", "fairlead certs dependents -o json"))
+@app.command(epilog=format_examples("fairlead cluster certs dependents", "fairlead cluster certs dependents -o json"))
 def dependents(context: typer.Context, name: ClusterName, output: OutputOption = OutputFormat.TABLE) -> None:
     """Show what still depends on the old CA or key.
 
     Lists the kubeconfigs, nodes, pods, service account token Secrets and snapshots that depend on the CAs and keys that
-    the cluster's unfinished rotation drops. Before a rotation, use `fairlead certs rotate --dry-run`.
+    the cluster's unfinished rotation drops. Before a rotation, use `fairlead cluster certs rotate --dry-run`.
     """
     request = certificates_pb2.FindKeyDependentsRequest(cluster=f"clusters/{name}")
     response = run_with_client(

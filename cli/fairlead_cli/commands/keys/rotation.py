@@ -1,4 +1,4 @@
-"""Previews, starts, resumes and approves a rotation, for `fairlead certs rotate` and `fairlead secrets rotate-key`."""
+"""Previews, starts, resumes and approves the rotation of a CA or of the encryption key for Secrets."""
 
 from __future__ import annotations
 

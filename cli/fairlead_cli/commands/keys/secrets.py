@@ -1,4 +1,4 @@
-"""`fairlead secrets`: rotates the key that encrypts a cluster's Secrets in etcd."""
+"""`fairlead cluster secrets`: rotates the key that encrypts a cluster's Secrets in etcd."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from fairlead_cli.framework.options import ClusterName, YesOption, create_group_
 from fairlead_cli.framework.output import OutputFormat, OutputOption
 
 EXAMPLES = format_examples(
-    "fairlead secrets rotate-key main --dry-run  # show restarts and dependents",
-    "fairlead secrets rotate-key main",
-    "fairlead secrets rotate-key main --yes main",
+    "fairlead cluster secrets rotate-key main --dry-run  # show restarts and dependents",
+    "fairlead cluster secrets rotate-key main",
+    "fairlead cluster secrets rotate-key main --yes main",
 )
 
 app = create_group_app("secrets", "Rotate the encryption key for Secrets.")

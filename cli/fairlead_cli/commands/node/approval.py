@@ -44,8 +44,8 @@ Names = Annotated[
 def pending(context: typer.Context, output: ListOutputOption = ListFormat.TABLE) -> None:
     """List servers that are waiting for approval to join.
 
-    Shows pending join requests, oldest first. These servers used a token from `fairlead token create --approve`. Until
-    you approve a server, it receives no certificate and cannot join a cluster.
+    Shows pending join requests, oldest first. These servers used a token from `fairlead node token create --approve`.
+    Until you approve a server, it receives no certificate and cannot join a cluster.
 
     To verify a server's identity, compare its key fingerprint with the one in its agent log.
     """

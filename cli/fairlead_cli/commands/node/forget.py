@@ -41,7 +41,7 @@ def forget(
     Use this command if the server has failed permanently or was reinstalled. The cluster continues without the node,
     and the node name can be reused. If `fairlead cluster delete` was waiting for the node, the deletion completes.
     Nothing is deleted from the server. The command lists the volumes that are left behind. If the server returns, clean
-    it up with `fairlead uninstall`.
+    it up with `fairlead fleet uninstall`.
 
     You cannot forget a node that is connected, or a node that the cluster needs to keep running. To remove a connected
     node, use `fairlead node remove`.

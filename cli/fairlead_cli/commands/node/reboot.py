@@ -14,8 +14,9 @@ from fairlead.api.v1 import reboots_pb2
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.connection.client import Client
 from fairlead_cli.connection.lookup import list_nodes
+from fairlead_cli.framework.cluster_argument import find_cluster_to_change, find_only_cluster
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
-from fairlead_cli.framework.options import YesFlag, format_examples, run_with_client
+from fairlead_cli.framework.options import YesFlag, format_examples, is_specified, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption
 from fairlead_cli.framework.prompts import confirm_by_name, require_consent
 from fairlead_cli.render.console import print_err
@@ -40,7 +41,12 @@ def reboot(
     context: typer.Context,
     names: Annotated[list[str] | None, typer.Argument(metavar="NODE", help="Node names.")] = None,
     cluster: Annotated[
-        str, typer.Option("--cluster", metavar="CLUSTER", help="Reboot all nodes of this cluster.")
+        str,
+        typer.Option(
+            "--cluster",
+            metavar="CLUSTER",
+            help="Reboot all nodes of this cluster. Default with --if-required or --cancel: the only cluster.",
+        ),
     ] = "",
     if_required: Annotated[
         bool, typer.Option("--if-required", help="Reboot only the servers that have /run/reboot-required.")
@@ -73,9 +79,11 @@ def reboot(
     Ctrl-C stops watching the progress but does not cancel the reboot.
     """
     run = OperationRun(context, wait, output)
+    if (if_required or cancel) and not names and not is_specified(context, "cluster"):
+        cluster = find_only_cluster(context) if dry_run or cancel else find_cluster_to_change(context)
     if cancel:
         if names or not cluster or dry_run:
-            raise Invalid("--cancel requires --cluster, and accepts no node names or --dry-run.", _CANCEL_USAGE)
+            raise Invalid("--cancel requires a cluster, and accepts no node names or --dry-run.", _CANCEL_USAGE)
         cancel_reboot(run, cluster)
         return
     if bool(names) == bool(cluster):

@@ -132,7 +132,7 @@ def _describe_server(departure: events_pb2.Event) -> Iterator[str]:
         yield departure.message
     if departure.kind == NODE_FORGOTTEN_EVENT:
         return
-    yield "The agent is still running. To remove it, run `fairlead uninstall [USER@]HOST`."
+    yield "The agent is still running. To remove it, run `fairlead fleet uninstall [USER@]HOST`."
     yield "For a server without SSH, see docs/reference/manual-installation.md#uninstall-manually."
 
 

@@ -143,5 +143,6 @@ def _check_replaced(operation: operations_pb2.Operation, name: str, command: str
         raise FairleadError(f"{operation.error.rstrip('.')}.", f"Fix the cause, then run `{command}` again.")
     if operation.state == operations_pb2.OPERATION_STATE_SUPERSEDED:
         raise Refused(
-            f"A newer change canceled the replacement of node {name}.", "Run `fairlead events` to see that change."
+            f"A newer change canceled the replacement of node {name}.",
+            "Run `fairlead cluster events` to see that change.",
         )

@@ -1,1 +1,1 @@
-"""`fairlead controller restore` without --from, which moves a lost controller to a surviving node."""
+"""`fairlead fleet controller restore` without --from, which moves a lost controller to a surviving node."""

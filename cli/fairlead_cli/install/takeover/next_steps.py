@@ -27,8 +27,8 @@ def list_repair_steps(
     if not lost_control_planes:
         return [add, *forget]
     if len(lost_control_planes) == len(control_planes):  # no etcd member is left
-        restore = CommandStep(("snapshot", "restore", "SNAPSHOT"), Placeholder.SNAPSHOT)
-        return [CommandStep(("snapshot", "ls", name)), restore, *forget, add]
+        restore = CommandStep(("backup", "snapshot", "restore", "SNAPSHOT"), Placeholder.SNAPSHOT)
+        return [CommandStep(("backup", "snapshot", "ls", name)), restore, *forget, add]
     if 2 * len(lost_control_planes) >= len(control_planes):  # etcd has lost quorum
         recover = CommandStep(("cluster", "recover", name))
         return [recover, *forget, add, *_list_spec_steps(config, lost_control_planes)]

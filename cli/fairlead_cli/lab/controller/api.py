@@ -47,7 +47,7 @@ def fetch_nodes(lab: Lab) -> list[dict[str, Any]]:
 
 
 def create_join_command(lab: Lab, labels: Mapping[str, str]) -> str:
-    """Create a join token and return the join command that `fairlead token create --long` would print."""
+    """Create a join token and return the join command that `fairlead node token create --long` would print."""
     return create_join_token(build_target(lab), labels).command
 
 

@@ -51,7 +51,7 @@ class BundleImageSource(image_source.ImageSource):
         """Raise Invalid unless the bundle has these images."""
         if missing := sorted(name for name in names if not self.has_image(name)):
             message = f"Bundle {self._bundle.path} is missing images that the lab requires: {', '.join(missing)}."
-            raise Invalid(message, "Run `fairlead bundle create --for-lab` to create a bundle for a lab.")
+            raise Invalid(message, "Run `fairlead images bundle create --for-lab` to create a bundle for a lab.")
 
     def find(self, names: Sequence[str]) -> list[BuiltImage] | None:
         """Return the named images of the bundle, or None if an archive must first be extracted into the cache."""

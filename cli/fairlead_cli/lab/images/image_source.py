@@ -17,7 +17,7 @@ from fairlead_cli.images import archive
 from fairlead_cli.images.progress import BuildProgress
 from fairlead_cli.images.render import format_estimate
 from fairlead_cli.lab.host import docker
-from fairlead_cli.lab.names import DockerVersion, ImageOrigin, Lab
+from fairlead_cli.lab.names import DockerVersion, Lab, LabImageOrigin
 from fairlead_cli.render.missing_images import format_image_count
 
 REGISTRY = "registry"
@@ -61,7 +61,7 @@ class ImageSource:
     `release` is the Kubernetes release, or empty for the default one. `origin` applies to all images.
     """
 
-    def __init__(self, release: str = "", origin: ImageOrigin = ImageOrigin.AUTO) -> None:
+    def __init__(self, release: str = "", origin: LabImageOrigin = LabImageOrigin.AUTO) -> None:
         self._release = release
         self.origin = origin
         self._built: dict[str, BuiltImage] = {}
@@ -69,7 +69,7 @@ class ImageSource:
     def resolve_origin(self, names: Sequence[str]) -> None:
         """Decide between upstream and source for the named images, so that parallel builds cannot disagree."""
         image_builder = self._create_builder()
-        self.origin = ImageOrigin(image_builder.choose_source(self._resolve_recipe_names(image_builder, names)))
+        self.origin = LabImageOrigin(image_builder.choose_source(self._resolve_recipe_names(image_builder, names)))
 
     def estimate_cost(self, names: Sequence[str]) -> BuildCost:
         """Estimate the cost of building or pulling those of the named images that are not cached."""

@@ -1,4 +1,4 @@
-"""Formats the tables of `fairlead certs ls`."""
+"""Formats the tables of `fairlead cluster certs ls`."""
 
 from __future__ import annotations
 

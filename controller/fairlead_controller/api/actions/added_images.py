@@ -53,7 +53,7 @@ async def check_added_images(deps: ApiDependencies, plan: Plan) -> list[Finding]
     create = format_bundle_command(cluster.spec.spec.kubernetes, missing, *options)
     remedy = (
         f"Run `fairlead install HOST --images-only -f {file}`, where HOST is the controller's server. "
-        f"Without SSH, run `{create}`, then `fairlead bundle import bundle.tar`."
+        f"Without SSH, run `{create}`, then `fairlead images bundle import bundle.tar`."
     )
     if missing <= deps.images.recovering:
         remedy = "The controller is recovering images from the nodes. Check `fairlead images ls`, and try again."
@@ -75,7 +75,7 @@ def _list_references(cluster: Cluster | None) -> set[str]:
 
 
 async def _find_loaded(deps: ApiDependencies, node_id: str, references: Collection[str]) -> set[str]:
-    """Return the images that a node has, for example from `fairlead bundle load`."""
+    """Return the images that a node has, for example from `fairlead images bundle load`."""
     request = session_pb2.Instruction(find_images=images_pb2.FindImages(references=references))
     try:
         async with timeout_unless_slow(FIND_TIMEOUT_SECONDS, lambda: deps.sessions.is_slow(node_id)):

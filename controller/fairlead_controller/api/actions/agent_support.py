@@ -40,7 +40,7 @@ def check_security_support(cluster: Cluster, fleet: Fleet) -> None:
 def _build_refusal(nodes: list[str], feature: str, alternative: str) -> Refused:
     return Refused(
         f"The agent on {join_names(nodes)} is too old to support {feature} in spec.security. Nothing was changed.",
-        f"Upgrade the agents with `fairlead agents upgrade`, or {alternative}.",
+        f"Upgrade the agents with `fairlead fleet agents upgrade`, or {alternative}.",
         reason=Reason.AGENT_TOO_OLD,
     )
 
@@ -62,7 +62,7 @@ def check_firewall_support(cluster: Cluster, fleet: Fleet) -> None:
     if outdated := [node.name for node in members if not can_enforce_firewall(node)]:
         raise Refused(
             f"The agent on {join_names(outdated)} is too old to support spec.network.firewall. Nothing was changed.",
-            "Upgrade the agents with `fairlead agents upgrade`.",
+            "Upgrade the agents with `fairlead fleet agents upgrade`.",
             reason=Reason.AGENT_TOO_OLD,
         )
 
@@ -92,7 +92,7 @@ def _check_runtime_support(cluster: Cluster, fleet: Fleet) -> None:
     if outdated:
         raise Refused(
             f"The agent on {join_names(outdated)} is too old to support `runtime: containerd`. Nothing was changed.",
-            "Upgrade the agents with `fairlead agents upgrade`, or use `runtime: docker`.",
+            "Upgrade the agents with `fairlead fleet agents upgrade`, or use `runtime: docker`.",
             reason=Reason.AGENT_TOO_OLD,
         )
 
@@ -104,6 +104,6 @@ def check_helm_support(cluster: Cluster, fleet: Fleet) -> None:
     if outdated := [node.name for node in members if Capability.HELM not in node.facts.capabilities]:
         raise Refused(
             f"The agent on {join_names(outdated)} is too old to support spec.charts. Nothing was changed.",
-            "Upgrade the agents with `fairlead agents upgrade`.",
+            "Upgrade the agents with `fairlead fleet agents upgrade`.",
             reason=Reason.AGENT_TOO_OLD,
         )

@@ -40,7 +40,8 @@ def require_active_cluster(repositories: Repositories, name: str, request: Reque
     if cluster.phase is ClusterPhase.DELETING:
         raise Refused(
             f"Cluster {name} is being deleted.",
-            f"Follow the deletion with `fairlead events --follow --cluster {name}`, and apply again when it is done.",
+            f"Follow the deletion with `fairlead cluster events --follow --cluster {name}`, and apply again when it is "
+            "done.",
             reason=Reason.CLUSTER_DELETING,
         )
     if request is not None:

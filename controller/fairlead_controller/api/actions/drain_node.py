@@ -163,7 +163,7 @@ class NodeDrainer:
                 raise Refused(
                     f"Cannot uncordon {name}: it is being removed, and some of its components are already gone.",
                     "Wait for the removal to finish. To add the server to the fleet again afterward, run `fairlead "
-                    "token create`.",
+                    "node token create`.",
                     reason=Reason.NODE_LEAVING,
                 )
             if node.leaves:

@@ -95,7 +95,7 @@ def check_not_last_control_plane(membership: NodeMembership, connected: frozense
     if cluster is None or not membership.is_cluster_active or membership.role is not NodeRole.CONTROL_PLANE:
         return
     delete_command = f"`fairlead cluster delete {cluster.name} --no-wait`"
-    restore_advice = "restore the cluster on other servers with `fairlead snapshot restore`"
+    restore_advice = "restore the cluster on other servers with `fairlead backup snapshot restore`"
     if not membership.peer_ids:
         raise Refused(
             f"{name} is the only control plane node of cluster {cluster.name}. The cluster would be lost without it.",
@@ -153,7 +153,10 @@ def describe_forget_effects(membership: NodeMembership) -> Iterator[str]:
         f"Fairlead does not clean up {name}. All containers and files remain on the "
         f"server{_format_etcd_data_note(membership)}."
     )
-    yield ("The node's agent can no longer connect. To add the server to the fleet again, run `fairlead token create`.")
+    yield (
+        "The node's agent can no longer connect. To add the server to the fleet again, run `fairlead node token "
+        "create`."
+    )
 
 
 def _format_etcd_data_note(membership: NodeMembership) -> str:

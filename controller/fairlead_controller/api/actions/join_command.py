@@ -17,7 +17,7 @@ from fairlead_wire.util.hosts import join_address, split_address
 
 DOCKER_CERTS_DIR = "/etc/docker/certs.d"
 """Docker reads trusted CAs from here on every pull. See docs.docker.com/engine/security/certificates."""
-LOAD_IMAGE_COMMAND = "`fairlead bundle load FILE agent --to ssh://root@SERVER`"
+LOAD_IMAGE_COMMAND = "`fairlead images bundle load FILE agent --to ssh://root@SERVER`"
 PERMANENT_FAILURE_EXIT_CODE = 78
 """EX_CONFIG from sysexits.h. Running the same command again cannot succeed, so deploy/systemd/join.sh stops."""
 _DEFINE_FAIL = f'fail() {{ echo "Cannot join: $1." >&2; exit {PERMANENT_FAILURE_EXIT_CODE}; }}'
@@ -85,8 +85,8 @@ def explain_missing_agent_image(images: FleetImages, reference: str) -> str:
         return f"The controller is recovering {reference} from the nodes. Create a new token in a minute."
     return (
         f"The fleet's registry does not have {reference} yet. Import the image bundle for this Fairlead version with "
-        "`fairlead bundle import FILE`, then create a new token. Alternatively, load the image onto the server with "
-        f"{LOAD_IMAGE_COMMAND}."
+        "`fairlead images bundle import FILE`, then create a new token. Alternatively, load the image onto the server "
+        f"with {LOAD_IMAGE_COMMAND}."
     )
 
 
@@ -145,8 +145,8 @@ def _build_image_selection(source: AgentImageSource) -> str:
         machine = KERNEL_ARCHITECTURES.get(platform, get_architecture(platform))
         if (image := source.images.get(platform)) is None:
             branches.append(
-                f"{machine}) fail 'the fleet has no agent image for {platform}. Import a bundle from \"fairlead bundle "
-                f"create --platform {platform}\", then create a new token' ;;"
+                f"{machine}) fail 'the fleet has no agent image for {platform}. Import a bundle from \"fairlead images "
+                f"bundle create --platform {platform}\", then create a new token' ;;"
             )
         elif platform.startswith("linux/"):
             branches.append(f"{machine}) m={image.digest} i={image.image_id} ;;")

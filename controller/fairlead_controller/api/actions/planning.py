@@ -266,7 +266,8 @@ async def _list_volume_backup_notes(deps: ApiDependencies, state: ClusterState) 
         platforms = f" for {', '.join(sorted(missing))}" if missing else ""
         notes.append(
             f"Volume backups require the image {restic}{platforms}, which is not in the fleet's "
-            "registry. Unless the nodes already have it, run `fairlead bundle import` with a bundle of this version."
+            "registry. Unless the nodes already have it, run `fairlead images bundle import` with a bundle of this "
+            "version."
         )
     return notes
 
@@ -468,7 +469,7 @@ def _check_placement(candidate: Cluster, state: ClusterState) -> None:
     if problems:
         raise Refused(
             f"Not enough suitable nodes for cluster {candidate.name}. Nothing was changed.",
-            "Run `fairlead node ls` to list nodes. Add servers with `fairlead token create`, or change the spec.",
+            "Run `fairlead node ls` to list nodes. Add servers with `fairlead node token create`, or change the spec.",
             [Problem("", problem) for problem in problems],
             Reason.NODES_LACKING,
         )

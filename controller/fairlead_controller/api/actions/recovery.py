@@ -23,7 +23,9 @@ from fairlead_controller.wiring.ports import AheadAgent
 from fairlead_wire.protocol.assignment import Assignment
 from fairlead_wire.security.identity import Principal
 
-_ENROLL_HINT = "create a join token with `fairlead token create` and write it to /var/lib/fairlead/join on the server"
+_ENROLL_HINT = (
+    "create a join token with `fairlead node token create` and write it to /var/lib/fairlead/join on the server"
+)
 _LOST_HINT = "If the server is permanently lost, use `fairlead node replace` or `fairlead node forget`."
 _NODE_STATES = {
     NodeRecovery.UNKNOWN: (

@@ -134,4 +134,4 @@ def describe_removal_effects(membership: NodeMembership, drained: bool) -> Itera
     if cluster is not None:
         yield f"{name} will leave cluster {cluster.name}, and Fairlead's components will be removed from the server."
         yield FAILURE_NOTE.format(node=name)
-    yield f"{name} will be deleted from the fleet. To add the server again later, run `fairlead token create`."
+    yield f"{name} will be deleted from the fleet. To add the server again later, run `fairlead node token create`."

@@ -183,7 +183,7 @@ async def _search_cluster(deps: ApiDependencies, cluster: Cluster, names: Set[st
             raise UnknownImageUse(
                 "the agents of a cluster are too old",
                 f"the control plane agents of cluster {cluster.name} are too old",
-                "Run `fairlead agents upgrade`.",
+                "Run `fairlead fleet agents upgrade`.",
             )
         _, result = await run_on_control_plane(deps, cluster.name, APISERVER, instruction, SEARCH_TIMEOUT_SECONDS)
     except UnknownImageUse:

@@ -65,7 +65,9 @@ class AgentService(agents_pb2_grpc.AgentServiceServicer):
         def cancel(repositories: Repositories) -> AgentUpgrade:
             upgrade = repositories.agent_upgrades.get()
             if upgrade is None or not upgrade.is_running:
-                raise Refused("No agent upgrade is running.", "Run `fairlead agents status` to see the latest one.")
+                raise Refused(
+                    "No agent upgrade is running.", "Run `fairlead fleet agents status` to see the latest one."
+                )
             canceled = replace(upgrade, cancel_requested=True)
             repositories.agent_upgrades.put(canceled)
             message = f"The agent upgrade to {upgrade.image} stops after its current wave."
@@ -152,7 +154,7 @@ def _find_builds(images: FleetImages, reference: str) -> Mapping[str, AgentBuild
     if not builds:
         raise Missing(
             f"The fleet registry does not have the image {reference}.",
-            f"Add the image with `fairlead bundle import FILE` or `fairlead images push {reference}`.",
+            f"Add the image with `fairlead images bundle import FILE` or `fairlead images push {reference}`.",
             reason=Reason.IMAGE_NOT_FOUND,
         )
     return builds

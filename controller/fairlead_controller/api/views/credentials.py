@@ -1,4 +1,4 @@
-"""Collects the one list of certificates and tokens that `certs ls`, the concerns and the metrics share."""
+"""Collects the one list of certificates and tokens that `cluster certs ls`, the concerns and the metrics share."""
 
 from __future__ import annotations
 

@@ -129,11 +129,11 @@ def _suggest_next_step(state: NodeEndpointState, node: Node, fleet: FleetRecord,
         case NodeEndpointState.OBSERVED_ONLY:
             return "Review `fairlead fleet show`, then run `fairlead fleet confirm`."
         case NodeEndpointState.AGENT_TOO_OLD if Capability.AGENT_UPGRADE in node.facts.capabilities:
-            return "Run `fairlead agents upgrade` while the node's current address still works."
+            return "Run `fairlead fleet agents upgrade` while the node's current address still works."
         case NodeEndpointState.AGENT_TOO_OLD:
             return (
-                "Run `docker rm -f fairlead-agent` on the node, then the command from `fairlead token create`. The "
-                "node keeps its identity and its containers."
+                "Run `docker rm -f fairlead-agent` on the node, then the command from `fairlead node token create`. "
+                "The node keeps its identity and its containers."
             )
     return ""
 
@@ -154,10 +154,12 @@ def _list_notes(repositories: Repositories, fleet: FleetRecord, live: LiveEndpoi
     if live.dashboard_url and urlsplit(live.dashboard_url).hostname in former_hosts - hosts:
         notes.append(
             f"The dashboard stays at {live.dashboard_url} until the controller restarts. Without --web-host, it then "
-            f"moves to {fleet.endpoints[0].host} and gets a new CA (`fairlead web authority`)."
+            f"moves to {fleet.endpoints[0].host} and gets a new CA (`fairlead web ca`)."
         )
         if repositories.sso_settings.get() is not None:
-            notes.append("After that restart, register the redirect URI from `fairlead sso show` at the OIDC provider.")
+            notes.append(
+                "After that restart, register the redirect URI from `fairlead user sso show` at the OIDC provider."
+            )
     if hosts - former_hosts and former_hosts and repositories.registries.get_proxy() is not None:
         notes.append(
             "Docker reads the new proxy bypass list at its next restart. Run `fairlead node check` to find the nodes "

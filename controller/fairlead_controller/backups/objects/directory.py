@@ -159,7 +159,7 @@ class DirectoryStore:
     def _build_disk_full_error(self, note: str) -> Refused:
         return Refused(
             f"The controller's disk does not have enough free space in {self._root}{note}.",
-            "Free disk space, for example with `fairlead snapshot rm` or `fairlead images rm`.",
+            "Free disk space, for example with `fairlead backup snapshot rm` or `fairlead images rm`.",
             reason=Reason.DISK_FULL,
         )
 

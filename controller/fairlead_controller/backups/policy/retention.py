@@ -16,7 +16,7 @@ PRE_RESTORE_RETENTION = 5
 PRE_UPGRADE_RETENTION = 6
 """Three upgrades with two snapshots each."""
 MANUAL_RETENTION = 100
-"""Keeps a cron job that runs `fairlead snapshot create` from filling the disks."""
+"""Keeps a cron job that runs `fairlead backup snapshot create` from filling the disks."""
 FORMER_RETENTION_SECONDS = 60 * 86_400
 """Longer than the largest step of the `ExpiryClock`, so that a wrong date cannot expire recent snapshots."""
 FORMER_RETENTION = 100

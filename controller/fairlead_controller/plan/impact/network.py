@@ -30,7 +30,9 @@ def list_firewall_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet
     notes += _describe_restrictions(before.firewall if before else Firewall(), cluster.spec.spec.network.firewall)
     members = (fleet.get_node(claim.node_id) for claim in fleet.list_claims(cluster.name))
     if notes and (outdated := [node.name for node in members if not can_enforce_firewall(node)]):
-        notes.append(f"Firewall: on {join_names(outdated)}, this takes effect only after `fairlead agents upgrade`.")
+        notes.append(
+            f"Firewall: on {join_names(outdated)}, this takes effect only after `fairlead fleet agents upgrade`."
+        )
     return notes
 
 
@@ -87,7 +89,10 @@ def list_leak_guard_notes(previous: Cluster | None, cluster: Cluster, fleet: Fle
         "route. If they must reach hosts outside the cluster at such IP addresses, first add a route on each node."
     )
     if outdated := [node.name for node in members if Capability.LEAK_GUARD not in node.facts.capabilities]:
-        yield f"Network: on {join_names(outdated)}, the leak guard takes effect only after `fairlead agents upgrade`."
+        yield (
+            f"Network: on {join_names(outdated)}, the leak guard takes effect only after "
+            "`fairlead fleet agents upgrade`."
+        )
 
 
 def list_exclusion_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
@@ -113,7 +118,8 @@ def list_ingress_notes(previous: Cluster | None, cluster: Cluster, fleet: Fleet)
     if outdated := [node.name for node in members if Capability.CONFIG_RELOADS not in node.facts.capabilities]:
         yield (
             "Ingress: allow lists, forward auth and redirects can take effect up to 90 seconds after this apply, "
-            f"because of older agents on {join_names(outdated)}. To avoid that, first run `fairlead agents upgrade`."
+            f"because of older agents on {join_names(outdated)}. To avoid that, first run `fairlead fleet agents "
+            "upgrade`."
         )
 
 

@@ -60,8 +60,8 @@ def describe_stranded_data(impact: NodeImpact) -> Iterator[str]:
     if impact.snapshots:
         yield (
             f"Only {impact.node} stores these etcd snapshots, in {paths.ETCD_SNAPSHOTS}: "
-            f"{', '.join(impact.snapshots)}. `fairlead snapshot ls` will no longer list them once the node leaves "
-            "the cluster."
+            f"{', '.join(impact.snapshots)}. `fairlead backup snapshot ls` will no longer list them once the node "
+            "leaves the cluster."
         )
 
 

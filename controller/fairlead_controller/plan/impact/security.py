@@ -27,8 +27,8 @@ def list_security_notes(previous: Cluster | None, candidate: Cluster) -> Iterato
     if previous is None and not settings.has_defaults:
         yield (
             "Security: the cluster is created without the secure defaults, such as encrypted Secrets and an audit log, "
-            "because a control plane node has an older agent. To get them, upgrade the agents with `fairlead agents "
-            "upgrade` first, or add `security: {}` to the spec after that upgrade."
+            "because a control plane node has an older agent. To get them, upgrade the agents with `fairlead fleet "
+            "agents upgrade` first, or add `security: {}` to the spec after that upgrade."
         )
     if previous is not None:
         before = _describe_settings(resolve_security(previous))

@@ -90,7 +90,7 @@ def _describe_restore(cluster: Cluster, phased: PhasedOperation) -> Activity:
         return replace(
             activity,
             state=_UNCONFIRMED,
-            next_step=f"Run `fairlead snapshot confirm {name}` or `fairlead snapshot undo {name}`.",
+            next_step=f"Run `fairlead backup snapshot confirm {name}` or `fairlead backup snapshot undo {name}`.",
             conditions=frozenset({Condition.RESTORE_UNCONFIRMED}),
             needs_user=True,
         )
@@ -100,13 +100,14 @@ def _describe_restore(cluster: Cluster, phased: PhasedOperation) -> Activity:
         return replace(
             activity,
             state="failed, and the cluster has no usable etcd data",
-            next_step=f"Choose a snapshot from `fairlead snapshot ls {name}` and run `fairlead snapshot restore NAME`.",
+            next_step=f"Choose a snapshot from `fairlead backup snapshot ls {name}` and run "
+            "`fairlead backup snapshot restore NAME`.",
             conditions=frozenset({Condition.RESTORING}),
             needs_user=True,
             stuck_at=0.0,
         )
     if progress.can_abort(cluster):
-        return replace(activity, next_step=f"{follow}, or abort it with `fairlead snapshot undo {name}`.")
+        return replace(activity, next_step=f"{follow}, or abort it with `fairlead backup snapshot undo {name}`.")
     return replace(activity, stuck_at=phased.phase_started_at + STUCK_AFTER_SECONDS)
 
 
@@ -216,7 +217,7 @@ def _describe_agent_upgrade(upgrade: AgentUpgrade) -> Activity:
         ActivityKind.AGENT_UPGRADE,
         f"the agent upgrade to {upgrade.image}",
         _IN_PROGRESS,
-        "Follow it with `fairlead agents status --wait`, or stop it with `fairlead agents cancel`.",
+        "Follow it with `fairlead fleet agents status --wait`, or stop it with `fairlead fleet agents cancel`.",
         frozenset({Condition.UPGRADING_AGENTS, Condition.USING_SESSIONS}),
         id=upgrade.id,
         checkpoint=upgrade.state.value,

@@ -84,7 +84,7 @@ def _check_agents(state: ClusterState, nodes: Sequence[Node]) -> None:
         raise _refuse(
             state.cluster.name,
             f"the agent on {join_names(names)} is too old.",
-            "Upgrade the agents to the controller's version first. See `fairlead agents upgrade --help`.",
+            "Upgrade the agents to the controller's version first. See `fairlead fleet agents upgrade --help`.",
             Reason.AGENT_TOO_OLD,
         )
 

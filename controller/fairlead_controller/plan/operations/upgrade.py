@@ -113,6 +113,7 @@ def describe_upgrade_undo(name: str, rolling: RollingOperation) -> str:
     if can_undo(rolling):
         return f"To return to {version}, run `fairlead rollout undo {name}`."
     return (
-        f"Returning to {version} now requires `fairlead snapshot restore {get_newest_snapshot(rolling) or 'NAME'}`, "
-        "which discards all changes to Kubernetes objects since that snapshot."
+        f"Returning to {version} now requires `fairlead backup snapshot restore "
+        f"{get_newest_snapshot(rolling) or 'NAME'}`, which discards all changes to Kubernetes objects since that "
+        "snapshot."
     )

@@ -182,7 +182,7 @@ class _PlacementBuilder:
             enrolled_names = ", ".join(enrolled.name for enrolled in self._nodes) or "none"
             self._problems.append(
                 f"spec.controlPlane.nodes lists {name}, which is not enrolled (enrolled nodes: {enrolled_names}): "
-                f"run `fairlead token create` to get a join command for it{hint}"
+                f"run `fairlead node token create` to get a join command for it{hint}"
             )
         elif not self._is_available(node):
             self._problems.append(
@@ -351,5 +351,5 @@ def _describe_control_plane_shortage(selector: ControlPlane, count: int, matchin
     return (
         f"spec.controlPlane requires {count} {'node' if count == 1 else 'nodes'}, but "
         f"{f'only {len(matching)}' if matching else 'none'} {verb} {condition}{names}: add nodes with `fairlead "
-        "token create`, or lower the count"
+        "node token create`, or lower the count"
     )

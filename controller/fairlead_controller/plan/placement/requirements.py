@@ -71,7 +71,7 @@ def _check_network_support(spec: ClusterConfig, nodes: list[Node]) -> Iterator[s
         names := [node.name for node in nodes if Capability.WIREGUARD not in node.facts.capabilities]
     ):
         yield (
-            f"the agent on {join_names(names)} is too old to support `network.encryption` (run `fairlead agents "
+            f"the agent on {join_names(names)} is too old to support `network.encryption` (run `fairlead fleet agents "
             "upgrade`)"
         )
         return
@@ -79,7 +79,7 @@ def _check_network_support(spec: ClusterConfig, nodes: list[Node]) -> Iterator[s
         return
     if names := [node.name for node in nodes if Capability.CUSTOM_NETWORK not in node.facts.capabilities]:
         feature = "dual stack" if network.is_dual_stack else "`network.plugin: none`"
-        yield f"the agent on {join_names(names)} is too old to support {feature} (run `fairlead agents upgrade`)"
+        yield f"the agent on {join_names(names)} is too old to support {feature} (run `fairlead fleet agents upgrade`)"
     elif names := [node.name for node in nodes if network.is_dual_stack and not node.facts.ipv6_address]:
         yield (
             f"dual stack requires an IPv6 address on {join_names(names)} (add a global or unique local address to "

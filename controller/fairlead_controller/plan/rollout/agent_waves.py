@@ -19,9 +19,9 @@ MIN_WAVE_NODES, MAX_WAVE_NODES = 2, 50
 RECONNECT_TIMEOUT_SECONDS = 60.0
 """How long the last nodes may be unreachable before they are skipped. Agents need time after a controller restart."""
 BUSY_TIMEOUT_SECONDS = 1800.0
-UNREACHABLE_MESSAGE = "The node is unreachable. Run `fairlead agents upgrade` again when it is connected."
+UNREACHABLE_MESSAGE = "The node is unreachable. Run `fairlead fleet agents upgrade` again when it is connected."
 MANUAL_UPGRADE_MESSAGE = (
-    "The agent is too old to upgrade itself. Upgrade it manually once: run `fairlead token create`, then run "
+    "The agent is too old to upgrade itself. Upgrade it manually once: run `fairlead node token create`, then run "
     "`docker rm -f fairlead-agent` and the printed command on the server. If fairlead-agent.service starts the agent, "
     "also change the image tag in that unit."
 )
@@ -56,8 +56,8 @@ def select_node(node: Node, builds: Mapping[str, AgentBuild], reachable: Collect
         return skip_node(pending, Reason.AGENT_TOO_OLD, MANUAL_UPGRADE_MESSAGE)
     if node.platform not in builds:
         message = (
-            f"The fleet registry does not have the image for {node.platform}. Import a bundle from `fairlead bundle "
-            f"create --platform {node.platform}`."
+            f"The fleet registry does not have the image for {node.platform}. Import a bundle from `fairlead images "
+            f"bundle create --platform {node.platform}`."
         )
         return skip_node(pending, Reason.IMAGE_NOT_FOUND, message)
     return pending
@@ -137,7 +137,7 @@ def _wait_or_skip(node: NodeUpgrade, fleet: FleetView, idle_seconds: float) -> N
         return replace(node, message="Waiting for the agent to connect.")
     if operation := fleet.busy.get(node.node_id):
         if idle_seconds >= BUSY_TIMEOUT_SECONDS:
-            message = f"The node is part of {operation}. Run `fairlead agents upgrade` again afterward."
+            message = f"The node is part of {operation}. Run `fairlead fleet agents upgrade` again afterward."
             return skip_node(node, Reason.OPERATION_IN_PROGRESS, message)
         return replace(node, message=f"Waiting for {operation}.")
     return replace(node, message="")

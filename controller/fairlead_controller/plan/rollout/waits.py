@@ -126,7 +126,9 @@ class MoveGate:
         """
         capabilities = self._staying[move.node_id].node.facts.capabilities
         if move.component == catalog.CONTAINERD and Capability.CONTAINERD not in capabilities:
-            return Wait(f"waiting for a newer agent on {move.node} (run `fairlead agents upgrade`)", (move.node, ""))
+            return Wait(
+                f"waiting for a newer agent on {move.node} (run `fairlead fleet agents upgrade`)", (move.node, "")
+            )
         return self._bootstrap_wait or self._wait_for_pending_removal(
             self._staying[move.node_id], lambda removal: removal.kind is RemovalKind.HOST
         )

@@ -80,7 +80,7 @@ def check_summary(facts: ClusterFacts) -> Iterator[Concern]:
     """Warn if the applications of a ready cluster cannot be read, so that their failures would go unnoticed."""
     if facts.applications.failures >= MAX_READ_FAILURES and not (facts.has_errors or facts.is_changing):
         reason = f"The sites and workloads of cluster {facts.cluster.name} are not monitored."
-        cure = "Run `fairlead agents status`, and upgrade outdated agents. Otherwise, check the API server."
+        cure = "Run `fairlead fleet agents status`, and upgrade outdated agents. Otherwise, check the API server."
         yield Concern((), "applications", reason, facts.applications.error, cure)
 
 

@@ -88,7 +88,7 @@ def check_snapshot_age(facts: ClusterFacts) -> Iterator[Concern]:
     due = max(status.snapshots[0].created_at + status.interval_seconds if status.snapshots else 0.0, status.since)
     if not status.interval_seconds or facts.now <= due + OVERDUE_SECONDS:
         return
-    create = f"Run `fairlead snapshot create {name}` to create one or to see the error."
+    create = f"Run `fairlead backup snapshot create {name}` to create one or to see the error."
     if status.snapshots:
         cause = f"The newest available snapshot is {status.snapshots[0].name}."
         yield _build_warning(f"The scheduled etcd snapshot of cluster {name} is overdue.", due, cause, create)
@@ -106,7 +106,7 @@ def check_snapshot_steps(facts: ClusterFacts) -> Iterator[Concern]:
 def check_verification_result(facts: ClusterFacts) -> Iterator[Concern]:
     """Warn if the newest etcd snapshot that was tested cannot be restored."""
     snapshots = facts.backups.snapshots
-    create = f"fairlead snapshot create {facts.cluster.name}"
+    create = f"fairlead backup snapshot create {facts.cluster.name}"
     failed = find_failed_verification(snapshots)
     verified = find_newest_verified(snapshots)
     if failed is not None and failed.verification is not None:
@@ -115,7 +115,7 @@ def check_verification_result(facts: ClusterFacts) -> Iterator[Concern]:
             f"etcd snapshot {failed.name} failed verification.",
             failed.verification.at,
             f"{failed.verification.failure.rstrip('.')}. {fallback}",
-            f"Run `{create}`, then `fairlead snapshot verify` with the new snapshot.",
+            f"Run `{create}`, then `fairlead backup snapshot verify` with the new snapshot.",
         )
 
 
@@ -127,7 +127,7 @@ def check_verification_delay(facts: ClusterFacts) -> Iterator[Concern]:
         yield _build_warning(
             f"The newest scheduled etcd snapshot of cluster {facts.cluster.name} is not verified.",
             waiting[-1].created_at,
-            remedy=f"Run `fairlead snapshot verify {waiting[0].name}` to verify it or to see the error.",
+            remedy=f"Run `fairlead backup snapshot verify {waiting[0].name}` to verify it or to see the error.",
         )
 
 
@@ -139,7 +139,8 @@ def check_off_node_copy(facts: ClusterFacts) -> Iterator[Concern]:
         yield _build_warning(
             f"The newest etcd snapshot of cluster {facts.cluster.name} is stored only on {nodes}.",
             uncopied[-1].created_at,
-            remedy=f"Run `fairlead snapshot export {uncopied[0].name} --out FILE` to keep a copy on another machine.",
+            remedy=f"Run `fairlead backup snapshot export {uncopied[0].name} --out FILE` to keep a copy on "
+            "another machine.",
         )
 
 
@@ -168,7 +169,8 @@ def check_permanent_snapshots(facts: ClusterFacts) -> Iterator[Concern]:
         yield _build_warning(
             f"Cluster {name} has {count} etcd snapshots that never expire.",
             cause="They are imported, or manual snapshots of a deleted cluster or from before a controller restore.",
-            remedy=f"Run `fairlead snapshot ls {name}`, and delete old snapshots with `fairlead snapshot rm`.",
+            remedy=f"Run `fairlead backup snapshot ls {name}`, and delete old snapshots with "
+            "`fairlead backup snapshot rm`.",
         )
 
 
@@ -190,7 +192,7 @@ def check_restore_confirmed(facts: ClusterFacts) -> Iterator[Concern]:
             RESTORE,
             f"The {phased.noun} of cluster {name} is not confirmed.",
             "The previous etcd data still uses disk space on the control plane nodes.",
-            f"Run `fairlead snapshot confirm {name}` to delete that data.",
+            f"Run `fairlead backup snapshot confirm {name}` to delete that data.",
             phased.phase_started_at,
         )
 

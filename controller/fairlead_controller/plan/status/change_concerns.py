@@ -30,8 +30,8 @@ def check_restore(facts: HealthFacts) -> Iterator[Concern]:
             CHANGE,
             f"The {cluster.phased.noun} of cluster {cluster.name} failed, and the Kubernetes API is unavailable.",
             f"{cluster.phased.error}.",
-            f"Fix the cause or choose another snapshot from `fairlead snapshot ls {cluster.name}`, then run "
-            "`fairlead snapshot restore` again.",
+            f"Fix the cause or choose another snapshot from `fairlead backup snapshot ls {cluster.name}`, then run "
+            "`fairlead backup snapshot restore` again.",
             cluster.phased.phase_started_at,
         )
 
@@ -90,7 +90,7 @@ def check_downgrade(facts: HealthFacts) -> Iterator[Concern]:
     if not _has_driver(facts) and (downgrade := describe_downgrade(compute_cluster_diff(facts.state))):
         remedy = (
             "Run `fairlead apply` with the running Kubernetes version in the spec, or find a snapshot with "
-            f"`fairlead snapshot ls {facts.cluster.name} -o wide`."
+            f"`fairlead backup snapshot ls {facts.cluster.name} -o wide`."
         )
         yield Concern((), CHANGE, f"The rolling update is {downgrade}.", cure=remedy)
 

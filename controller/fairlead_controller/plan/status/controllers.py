@@ -112,7 +112,7 @@ def check_lost_writes(facts: FleetFacts) -> Iterator[Concern]:
             LOST_WRITES,
             f"PostgreSQL has lost the changes from {since} to {until}.",
             cause="The audit log is missing entries that a controller has seen. Revoked access may have returned.",
-            cure="Check `fairlead user ls`, `fairlead token ls` and `fairlead plan`, and repeat the lost changes.",
+            cure="Check `fairlead user ls`, `fairlead node token ls` and `fairlead plan`, and repeat the lost changes.",
         )
 
 

@@ -36,7 +36,7 @@ _REMEDIES = {
     DOCKER: "Run `docker system df` on the node to see Docker's disk usage.",
     CONTAINERD: f"Pods and their images are in {CONTAINERD_ROOT}.",
     KUBELET: f"emptyDir volumes are in {KUBELET_DIRECTORY}.",
-    ETCD: "Run `fairlead snapshot ls` to see the size of the etcd snapshots.",
+    ETCD: "Run `fairlead backup snapshot ls` to see the size of the etcd snapshots.",
     SHARED: "Free up space on the shared file system, or enlarge it.",
 }
 

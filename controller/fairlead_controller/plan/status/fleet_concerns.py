@@ -38,7 +38,7 @@ def check_daily_backups(facts: FleetFacts) -> Iterator[Concern]:
     last_backup_at = facts.disk.backup_at or facts.record.created_at
     if facts.now - last_backup_at > MAX_BACKUP_AGE_SECONDS:
         reason = "The controller's daily backups have stopped."
-        remedy = "Run `fairlead events --kind upkeep-failed` to see the error."
+        remedy = "Run `fairlead cluster events --kind upkeep-failed` to see the error."
         yield Concern((), BACKUP, reason, cure=remedy, since=last_backup_at)
 
 

@@ -18,8 +18,8 @@ def check_seeds(facts: FleetFacts) -> Iterator[Concern]:
             "seed-access",
             f"Users or removed nodes may be able to download every image from port 7073 of {join_names(names)}.",
             "The agent or the image fairlead/registry of the seed (image cache) is from Fairlead 0.5.0 or earlier.",
-            "Run `fairlead install HOST --upgrade`. After a manual upgrade, run `fairlead bundle import FILE` with a "
-            "bundle of this version, then `fairlead agents upgrade`.",
+            "Run `fairlead install HOST --upgrade`. After a manual upgrade, run `fairlead images bundle import FILE` "
+            "with a bundle of this version, then `fairlead fleet agents upgrade`.",
         )
 
 

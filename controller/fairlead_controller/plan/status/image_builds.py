@@ -53,9 +53,9 @@ def check_missing_builds(facts: ClusterFacts) -> Iterator[Concern]:
         cluster = facts.cluster
         platforms = join_names(sorted({platform for _, platform in missing}))
         version = cluster.spec.spec.kubernetes
-        remedy = f"Run `fairlead bundle import FILE` with the bundle of Kubernetes {version} for {platforms}."
+        remedy = f"Run `fairlead images bundle import FILE` with the bundle of Kubernetes {version} for {platforms}."
         if patches := format_version_options(catalog.get_cluster_release(cluster).versions, version):
-            remedy += f" A new bundle needs these options of `fairlead bundle create`: `{' '.join(patches)}`."
+            remedy += f" A new bundle needs these options of `fairlead images bundle create`: `{' '.join(patches)}`."
         yield Concern(
             (),
             MISSING_IMAGES,
@@ -97,8 +97,8 @@ def check_lost_images(facts: FleetFacts) -> Iterator[Concern]:
             f"The fleet's registry has lost {join_names(sorted(map(to_familiar_name, facts.lost_images)))}.",
             "No connected node has provided a copy. `fairlead images ls` lists all lost images, and the controller's "
             "log lists failed transfers.",
-            "Run `fairlead bundle import FILE` or `fairlead images push IMAGE`. If you no longer need an image, run "
-            "`fairlead images rm IMAGE`.",
+            "Run `fairlead images bundle import FILE` or `fairlead images push IMAGE`. If you no longer need an image, "
+            "run `fairlead images rm IMAGE`.",
         )
 
 
@@ -140,7 +140,7 @@ def _build_controller_image_warning(missing: MissingControllerImage) -> Concern:
         remedy = f"Run `docker logs fairlead-agent` on {node.name} to see the cause."
     else:
         cause = f"The fleet's registry does not have the image for {node.platform}."
-        remedy = "Run `fairlead bundle import FILE` with a bundle of this version."
+        remedy = "Run `fairlead images bundle import FILE` with a bundle of this version."
     return Concern((node.name,), TAKEOVER_IMAGE, reason, cause, remedy, missing.since)
 
 

@@ -57,5 +57,5 @@ def _explain_missing_backup(status: NodeBackupStatus, others: Sequence[Node]) ->
     if failure := status.failure or next((backup.failure for backup in status.backups), ""):
         return "", failure
     if all(Capability.COPIES not in node.facts.capabilities for node in others):
-        return "The agents are too old to store a backup.", "Run `fairlead agents upgrade`."
+        return "The agents are too old to store a backup.", "Run `fairlead fleet agents upgrade`."
     return "No other node is connected.", "Reconnect a node, or run `fairlead backup set-s3`."

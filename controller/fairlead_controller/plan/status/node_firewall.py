@@ -40,7 +40,7 @@ def check_firewall_present(facts: ClusterFacts) -> Iterator[Concern]:
         names = tuple(node.name for node in outdated)
         reason = f"The node firewall on {join_names(names)} is missing or outdated."
         cause = "The agent is too old to maintain the rules."
-        yield Concern(names, NODE_FIREWALL, reason, cause, "Run `fairlead agents upgrade`.")
+        yield Concern(names, NODE_FIREWALL, reason, cause, "Run `fairlead fleet agents upgrade`.")
 
 
 def check_firewall_rules(facts: ClusterFacts) -> Iterator[Concern]:

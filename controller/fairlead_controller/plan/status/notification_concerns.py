@@ -36,5 +36,5 @@ def check_holders(facts: FleetFacts) -> Iterator[Concern]:
             "controller-alarm",
             "No node can report the loss of the controller.",
             "The agents of the nodes that store the controller's backup are too old to send notifications.",
-            "Run `fairlead agents upgrade`.",
+            "Run `fairlead fleet agents upgrade`.",
         )

@@ -100,7 +100,7 @@ def check_daily_lookups(facts: FleetFacts) -> Iterator[Concern]:
             f"The daily check for newer patches has failed since {_format_date(check.failing_since)}.",
             check.failure,
             "The controller does not use your machine's GOPROXY. Allow its server to reach proxy.golang.org, directly "
-            "or through `fairlead proxy set`. Then run `fairlead update --daily-check` to check again. To stop "
+            "or through `fairlead images proxy set`. Then run `fairlead update --daily-check` to check again. To stop "
             "checking, run `fairlead update --no-daily-check`.",
             check.failing_since,
         )

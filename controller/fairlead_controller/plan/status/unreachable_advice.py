@@ -69,10 +69,12 @@ def _advise_on_replacement(state: ClusterState, names: Sequence[str]) -> str:
 def _advise_on_restore(cluster: str, snapshot: SnapshotRecord | None) -> str:
     """Return the command that rebuilds a cluster whose control plane nodes are all lost."""
     if snapshot is not None:
-        return f"If all control plane nodes are permanently lost, run `fairlead snapshot restore {snapshot.name}`."
+        return (
+            f"If all control plane nodes are permanently lost, run `fairlead backup snapshot restore {snapshot.name}`."
+        )
     return (
         "No usable snapshot is stored off the control plane nodes. If all of them are permanently lost and you have "
-        f"an exported snapshot, run `fairlead snapshot restore --from-file FILE --cluster {cluster}`."
+        f"an exported snapshot, run `fairlead backup snapshot restore --from-file FILE --cluster {cluster}`."
     )
 
 

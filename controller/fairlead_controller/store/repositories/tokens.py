@@ -12,7 +12,7 @@ from fairlead_controller.store.tables import NodeRow, TokenRow, WaitingServerRow
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.protocol.task import to_canonical_json
 
-REJOIN_HINT = "Run `fairlead token create` to create a new join token."
+REJOIN_HINT = "Run `fairlead node token create` to create a new join token."
 
 
 class SqlTokens(Repository):
@@ -75,7 +75,7 @@ class SqlTokens(Repository):
         """Return the token's row. Raises `Missing` for an unknown token."""
         row = self._session.get(TokenRow, token_id)
         if row is None:
-            raise Missing(f"Join token {token_id!r} not found.", "Run `fairlead token ls` to list tokens.")
+            raise Missing(f"Join token {token_id!r} not found.", "Run `fairlead node token ls` to list tokens.")
         return row
 
 

@@ -68,7 +68,7 @@ def take_over(soak: Soak) -> None:
         unused_page = push_new_image(soak, unused_image)  # nothing but the push waits for this image's backup
         with soak.inbox.expect_fault():
             cut_power(lost)
-            assert re.search(r"fairlead controller --host \S+ restore", soak.user.run("fairlead status", 1))
+            assert re.search(r"fairlead fleet controller --host \S+ restore", soak.user.run("fairlead status", 1))
             context = f"--context fairlead-{CLUSTER}@{survivor}"
             soak.kubectl(f"{context} get namespaces")
             assert run_image(soak, needed_image, survivors, context) == dict.fromkeys(survivors, needed_page)

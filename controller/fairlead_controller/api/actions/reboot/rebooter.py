@@ -177,7 +177,7 @@ def _store_cancellation(repositories: Repositories, acceptor: ChangeAcceptor, na
     if cluster.reboot is None:
         raise Refused(
             f"Cluster {name} has no reboot to cancel.",
-            f"Run `fairlead events --cluster {name}` to see how the last reboot finished.",
+            f"Run `fairlead cluster events --cluster {name}` to see how the last reboot finished.",
             reason=Reason.NO_REBOOT,
         )
     canceled = lifecycle.abandon(cluster, reboots.cancel_reboot(cluster.reboot, at))

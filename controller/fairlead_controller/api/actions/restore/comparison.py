@@ -86,7 +86,7 @@ def _choose_first_member(planned: PlannedRestore) -> PlannedRestore:
         raise Refused(
             "The restored objects cannot be reconciled, because the API server's latest update has failed.",
             "If etcd has quorum, apply a corrected spec first. To risk repeated Jobs and empty volumes instead, run "
-            f"`fairlead snapshot restore {phased.restore.snapshot} --skip-reconciliation`.",
+            f"`fairlead backup snapshot restore {phased.restore.snapshot} --skip-reconciliation`.",
             reason=Reason.CHANGES_PENDING,
         )
     return replace(planned, phased=replace(phased, restore=replace(phased.restore, member_ids=member_ids)))
@@ -148,7 +148,7 @@ def _build_unchecked(reason: str) -> Comparison:
 def _build_damaged_error(record: SnapshotRecord, failure: str) -> Refused:
     return Refused(
         f"Snapshot {record.name} cannot be restored: {failure.rstrip('.')}. Nothing was changed.",
-        f"Choose another snapshot from `fairlead snapshot ls {record.cluster}`, or check this one again with "
-        f"`fairlead snapshot verify {record.name}`.",
+        f"Choose another snapshot from `fairlead backup snapshot ls {record.cluster}`, or check this one again with "
+        f"`fairlead backup snapshot verify {record.name}`.",
         reason=Reason.SNAPSHOT_DAMAGED,
     )

@@ -118,6 +118,6 @@ def _build_refusal(
     command = format_bundle_command(release.version, latest, *(f"--platform {name}" for name in sorted(required)))
     return Refused(
         f"Cannot restore cluster {cluster.name} on new servers: the fleet's registry is missing {join_names(missing)}.",
-        f"Run `{command}`, then `fairlead bundle import bundle.tar`, and try again.",
+        f"Run `{command}`, then `fairlead images bundle import bundle.tar`, and try again.",
         reason=Reason.IMAGE_NOT_FOUND,
     )

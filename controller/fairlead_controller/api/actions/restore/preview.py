@@ -145,8 +145,8 @@ def _describe_data_effects(planned: PlannedRestore) -> Iterator[str]:
         yield f"The state before the interrupted restore remains saved as snapshot {undo_snapshot}."
     elif not planned.phased.restore.needs_server:
         yield (
-            f"The current state is saved as a snapshot first. `fairlead snapshot undo {cluster.name}` returns to that "
-            "state until you confirm the restore."
+            f"The current state is saved as a snapshot first. `fairlead backup snapshot undo {cluster.name}` returns "
+            "to that state until you confirm the restore."
         )
     else:
         yield "The current state cannot be saved, because no etcd member is reachable. The restore cannot be undone."
@@ -196,7 +196,8 @@ def _describe_lost_images(planned: PlannedRestore) -> Iterator[str]:
     if planned.lost_images:
         yield (
             f"The fleet's registry is missing {', '.join(planned.lost_images)}. The add-ons and nodes that use these "
-            "images cannot start on new servers. Run `fairlead bundle create` and `fairlead bundle import` first."
+            "images cannot start on new servers. Run `fairlead images bundle create` and `fairlead images bundle "
+            "import` first."
         )
 
 
@@ -279,7 +280,9 @@ def _describe_node_effects(state: ClusterState, details: operations_pb2.RestoreD
     """Yield the consequences for the new members and the lost nodes."""
     current = {node.name for node in restore_members.list_control_plane_nodes(state)}
     if not details.members:
-        yield "No server is available for the control plane. The restore waits for one. Run `fairlead token create`."
+        yield (
+            "No server is available for the control plane. The restore waits for one. Run `fairlead node token create`."
+        )
     if promoted := [name for name in details.members if name not in current]:
         yield f"{join_names(promoted)} will join the control plane."
     if lost := list(details.lost_nodes):

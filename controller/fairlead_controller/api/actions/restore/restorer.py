@@ -115,7 +115,7 @@ class Restorer:
         if phased is None or not (progress.is_running(cluster) or progress.awaits_confirmation(cluster)):
             raise Refused(
                 f"Cluster {name} has no restore that is running or awaits confirmation.",
-                f"To return to an earlier state, restore a snapshot from `fairlead snapshot ls {name}`.",
+                f"To return to an earlier state, restore a snapshot from `fairlead backup snapshot ls {name}`.",
                 reason=Reason.NO_RESTORE,
             )
         operation = await self._read_operation(phased)
@@ -131,7 +131,7 @@ class Restorer:
         if not phased.restore.undo_snapshot:
             raise Refused(
                 f"The restore of cluster {name} cannot be undone, because no previous state could be saved.",
-                f"To restore another snapshot, choose one from `fairlead snapshot ls {name}`.",
+                f"To restore another snapshot, choose one from `fairlead backup snapshot ls {name}`.",
                 reason=Reason.NO_RESTORE,
             )
         record = await self._deps.backups.find(phased.restore.undo_snapshot)
@@ -252,7 +252,7 @@ class Restorer:
         if cluster not in ("", record.cluster):
             raise Invalid(
                 f"Snapshot {record.name} belongs to cluster {record.cluster}, not to {cluster}.",
-                f"Choose a snapshot from `fairlead snapshot ls {cluster}`.",
+                f"Choose a snapshot from `fairlead backup snapshot ls {cluster}`.",
                 reason=Reason.SNAPSHOT_INCOMPATIBLE,
             )
         if await self._deps.store.read(lambda repositories: repositories.clusters.get(record.cluster)) is None:

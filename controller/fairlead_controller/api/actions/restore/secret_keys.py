@@ -47,7 +47,7 @@ def describe_key_effects(state: ClusterState, keys: SnapshotKeys) -> Iterator[st
     """Yield the consequences of restoring Secrets that may not be stored with the cluster's active key."""
     name, active = state.cluster.name, state.pki.rings.get(KeyName.ENCRYPTION, KeyRing(IDENTITY)).active
     others = [version.id for version in keys.available if version != active]
-    command = "fairlead apply" if active == IDENTITY else f"fairlead secrets rotate-key {name}"
+    command = "fairlead apply" if active == IDENTITY else f"fairlead cluster secrets rotate-key {name}"
     if old_ids := [key_id for key_id in others if key_id != IDENTITY.id]:
         yield (
             f"The snapshot's Secrets can be encrypted with key {', '.join(old_ids)}. The API servers keep that key for "

@@ -67,7 +67,7 @@ def check_source(cluster: Cluster, source: Cluster, snapshot: str) -> None:
         raise Refused(
             f"Cannot restore snapshot {snapshot}: it is from Kubernetes {version}, and the data of cluster "
             f"{cluster.name} stays at {data_version} during this phase of its {upgrade.kind}.",
-            f"Choose a snapshot of {data_version} from `fairlead snapshot ls {cluster.name}`, or wait until the "
+            f"Choose a snapshot of {data_version} from `fairlead backup snapshot ls {cluster.name}`, or wait until the "
             f"{upgrade.kind} has finished.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )

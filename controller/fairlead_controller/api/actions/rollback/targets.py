@@ -138,12 +138,12 @@ def _describe_restore(cluster: str, minor: str, snapshots: Iterable[SnapshotReco
     )
     if newest := max(usable, key=lambda record: record.created_at, default=None):
         return (
-            f"To return to {minor}, run `fairlead snapshot restore {newest.name}`, which discards all changes to "
-            "Kubernetes objects since that snapshot."
+            f"To return to {minor}, run `fairlead backup snapshot restore {newest.name}`, which discards all changes "
+            "to Kubernetes objects since that snapshot."
         )
     return (
-        f"Returning to {minor} requires a snapshot of that version, and `fairlead snapshot ls {cluster}` has no usable "
-        "one. Correct the current spec and apply it instead."
+        f"Returning to {minor} requires a snapshot of that version, and `fairlead backup snapshot ls {cluster}` has no "
+        "usable one. Correct the current spec and apply it instead."
     )
 
 
@@ -184,7 +184,7 @@ def check_builds_exist(state: ClusterState, images: FleetImages, revision: int) 
         raise Refused(
             f"Revision {revision} of cluster {name} uses image builds that the fleet's registry no longer has. Nothing "
             "was changed.",
-            "Run `fairlead bundle import FILE` with the bundle that has these builds. To use the current builds "
+            "Run `fairlead images bundle import FILE` with the bundle that has these builds. To use the current builds "
             f"instead, print the spec with `fairlead rollout history {name} --revision {revision}` and apply it.",
             [Problem(image, "is not in the fleet's registry") for image in missing],
             Reason.IMAGE_NOT_FOUND,

@@ -86,7 +86,7 @@ async def find_current_dependents(deps: ApiDependencies, name: str) -> certifica
     if rolling is None or not rolling.rotation.keys or tables.get_phase(rolling).key_step is KeyStep.DROP:
         raise Refused(
             f"Cluster {name} has no rotation that has yet to drop a CA or key.",
-            f"To see the dependents before a rotation, run `fairlead certs rotate {name} --ca all --dry-run`.",
+            f"To see the dependents before a rotation, run `fairlead cluster certs rotate {name} --ca all --dry-run`.",
             reason=Reason.NO_ROTATION,
         )
     return await find_dependents(deps, await deps.reconciler.read_state(cluster), rolling)
@@ -174,7 +174,7 @@ def _require_current_rotation(repositories: Repositories, operation: Operation) 
     if rolling is None or last is None or last.id != operation.id:
         raise Refused(
             f"Operation {operation.id} is not the current rotation in cluster {cluster.name}. Nothing was changed.",
-            f"Run `fairlead events --cluster {cluster.name}` to see the newer changes.",
+            f"Run `fairlead cluster events --cluster {cluster.name}` to see the newer changes.",
             reason=Reason.NO_ROTATION,
         )
     return cluster, rolling

@@ -155,7 +155,7 @@ class SsoLogins:
         if settings is None:
             raise Refused(
                 "Single sign-on is not configured for this fleet.",
-                "Ask a fleet admin for an invitation, or to run `fairlead sso set`.",
+                "Ask a fleet admin for an invitation, or to run `fairlead user sso set`.",
                 reason=Reason.SSO_NOT_CONFIGURED,
             )
         if self._provider is None or self._provider.settings != settings:

@@ -30,7 +30,7 @@ def parse_settings(request: pb.SetSsoSettingsRequest, previous: SsoSettings | No
     """Return the settings in a request, with defaults for all but the scopes. Raises `Invalid`."""
     message = request.settings
     if problems := [*_validate_provider(message), *_validate_mappings(message), *_validate_secret(request, previous)]:
-        raise Invalid("Invalid single sign-on settings.", "Run `fairlead sso set --help` for usage.", problems)
+        raise Invalid("Invalid single sign-on settings.", "Run `fairlead user sso set --help` for usage.", problems)
     mappings = (GroupMapping(item.group, item.role, tuple(sorted(set(item.clusters)))) for item in message.mappings)
     return SsoSettings(
         message.issuer,
@@ -70,7 +70,7 @@ async def check_with_provider(settings: SsoSettings) -> tuple[SsoSettings, list[
 
 
 def describe_mapping(mapping: GroupMapping) -> str:
-    """Return a group mapping in the form GROUP=ROLE[:CLUSTER,...], as `fairlead sso set --group` accepts it."""
+    """Return a group mapping in the form GROUP=ROLE[:CLUSTER,...], as `fairlead user sso set --group` accepts it."""
     return f"{mapping.group}={mapping.role}{':' if mapping.clusters else ''}{','.join(mapping.clusters)}"
 
 

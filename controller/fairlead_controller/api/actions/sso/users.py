@@ -44,22 +44,22 @@ def read_account(settings: SsoSettings, claims: Mapping[str, Any]) -> SsoAccount
         raise Denied(
             f"The `{claim}` claim of your account is missing or is not a valid user name (1 to "
             f"{MAX_USERNAME_LENGTH} letters, digits and the characters . _ @ + ' -).",
-            "Ask a fleet admin to change --scope or --username-claim of `fairlead sso set`.",
+            "Ask a fleet admin to change --scope or --username-claim of `fairlead user sso set`.",
             reason=Reason.SSO_LOGIN_FAILED,
         )
     if claim == "email" and claims.get("email_verified", True) not in (True, "true"):
         raise Denied(
             f"The OIDC provider has not verified the email address {username}.",
             "Verify the address at the provider. If the provider verifies no addresses, ask a fleet admin to set "
-            "`email_verified` in its scope mapping, or to change --username-claim of `fairlead sso set`.",
+            "`email_verified` in its scope mapping, or to change --username-claim of `fairlead user sso set`.",
             reason=Reason.SSO_LOGIN_FAILED,
         )
     groups = claims.get(settings.groups_claim)
     if not groups and isinstance(omitted := claims.get("_claim_names"), dict) and settings.groups_claim in omitted:
         raise Denied(
             f"The OIDC provider omitted the groups of {username}, because the user has too many (group overage).",
-            "Ask a fleet admin to use app roles with `fairlead sso set --groups-claim roles`, or to limit the claim to "
-            "the groups that are assigned to the application.",
+            "Ask a fleet admin to use app roles with `fairlead user sso set --groups-claim roles`, or to limit the "
+            "claim to the groups that are assigned to the application.",
             reason=Reason.SSO_LOGIN_FAILED,
         )
     names = frozenset(name for name in (groups if isinstance(groups, list) else [groups]) if isinstance(name, str))
@@ -81,7 +81,7 @@ def require_grant(settings: SsoSettings, account: SsoAccount, role: str, tenant:
     detail = f"Your groups are {groups[:300]}" if groups else f"Your `{settings.groups_claim}` claim lists no groups"
     raise Denied(
         f"User {account.name} is in no group that has a role in this fleet. {detail}.",
-        "Ask a fleet admin to add you to a group that `fairlead sso show` lists.",
+        "Ask a fleet admin to add you to a group that `fairlead user sso show` lists.",
         reason=Reason.SSO_GROUP_NOT_MAPPED,
     )
 
@@ -95,7 +95,7 @@ def register_account(repositories: Repositories, account: SsoAccount, grant: Gra
         if other.revoked_at and (other.name == account.name or other.sso_identity == account.identity):
             raise Denied(
                 f"Access for user {other.name} has been revoked.",
-                f"Ask a fleet admin to run `fairlead sso allow {shlex.quote(other.name)}`.",
+                f"Ask a fleet admin to run `fairlead user sso allow {shlex.quote(other.name)}`.",
                 reason=Reason.PERSON_REVOKED,
             )
     user = repositories.users.get(account.name) or User(account.name)
@@ -105,7 +105,8 @@ def register_account(repositories: Repositories, account: SsoAccount, grant: Gra
         raise Denied(
             f"The name {user.name} belongs to another account of the OIDC provider.",
             "If your account replaces that account, ask a fleet admin to run "
-            f"`fairlead user revoke {shlex.quote(user.name)}` and then `fairlead sso allow {shlex.quote(user.name)}`.",
+            f"`fairlead user revoke {shlex.quote(user.name)}` and then `fairlead user sso allow "
+            f"{shlex.quote(user.name)}`.",
             reason=Reason.SSO_LOGIN_FAILED,
         )
     repositories.users.put(replace(user, sso_identity=account.identity))

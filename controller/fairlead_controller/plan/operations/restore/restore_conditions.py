@@ -57,7 +57,7 @@ def wait_for_server(state: ClusterState, phased: PhasedOperation) -> Iterator[St
         yield _wait(
             "",
             PLACEMENT,
-            f"waiting for a server{wanted} with {required} to join the fleet (run `fairlead token create`, "
+            f"waiting for a server{wanted} with {required} to join the fleet (run `fairlead node token create`, "
             "and `fairlead node forget NAME` first if the server reuses the name of a lost node)",
         )
 
@@ -120,7 +120,7 @@ def wait_for_etcd(state: ClusterState, phased: PhasedOperation) -> Iterator[Step
 
 def wait_for_reconciliation(state: ClusterState, phased: PhasedOperation) -> Iterator[Step]:
     """Wait until the first member has adjusted the restored objects. Only a user may decide to skip that."""
-    command = f"`fairlead snapshot restore {phased.restore.snapshot} --skip-reconciliation`"
+    command = f"`fairlead backup snapshot restore {phased.restore.snapshot} --skip-reconciliation`"
 
     def wait_for_member(node: Node) -> Iterator[Step]:
         if node.id == phased.restore.member_ids[0]:
@@ -195,12 +195,14 @@ def wait_for_rollback(state: ClusterState, phased: PhasedOperation) -> Iterator[
 
 def wait_for_another_restore(state: ClusterState, phased: PhasedOperation) -> Iterator[Step]:
     """Wait indefinitely, because the cluster has no data to start with."""
-    yield _wait("", ETCD, f"waiting for another `fairlead snapshot restore`, because this one failed: {phased.error}")
+    yield _wait(
+        "", ETCD, f"waiting for another `fairlead backup snapshot restore`, because this one failed: {phased.error}"
+    )
 
 
 def wait_for_confirmation(state: ClusterState, phased: PhasedOperation) -> Iterator[Step]:
     """Wait until a user confirms or undoes the operation."""
-    yield _wait("", ETCD, f"waiting for `fairlead snapshot confirm {state.cluster.name}`")
+    yield _wait("", ETCD, f"waiting for `fairlead backup snapshot confirm {state.cluster.name}`")
 
 
 def wait_for_discard(state: ClusterState, phased: PhasedOperation) -> Iterator[Step]:

@@ -23,7 +23,7 @@ from fairlead_wire.reasons import Reason
 
 REVISIONS_PER_SECOND = 10_000
 """More writes than etcd sustains. A revision from the clock exceeds earlier ones even if no record of them is left."""
-CANCELED_ERROR = "canceled with `fairlead snapshot undo`"
+CANCELED_ERROR = "canceled with `fairlead backup snapshot undo`"
 
 
 def estimate_revision(records: Iterable[SnapshotRecord], now: float) -> int:
@@ -77,7 +77,8 @@ def plan_recovery(state: ClusterState, known_revision: int, operation_id: str, n
     if not restore_members.list_survivors(state):
         raise Refused(
             f"Cannot recover cluster {cluster.name}: none of its etcd members is reachable.",
-            "Start one of the control plane nodes, or run `fairlead snapshot ls` and `fairlead snapshot restore ID`.",
+            "Start one of the control plane nodes, or run `fairlead backup snapshot ls` and `fairlead backup snapshot "
+            "restore ID`.",
             reason=Reason.CONTROL_PLANE_LACKING,
         )
     return _build_operation(state, OperationKind.RECOVER, known_revision, operation_id, now)
@@ -89,7 +90,7 @@ def plan_abort(state: ClusterState, now: float) -> PhasedOperation:
     if phased is None or not phased.is_running:
         raise Refused(
             f"No restore of cluster {name} is running.",
-            "To restore a snapshot, run `fairlead snapshot restore ID`.",
+            "To restore a snapshot, run `fairlead backup snapshot restore ID`.",
             reason=Reason.NO_RESTORE,
         )
     if progress.is_rolling_back(state.cluster):
@@ -98,13 +99,13 @@ def plan_abort(state: ClusterState, now: float) -> PhasedOperation:
     if phased.irreversible or (phased.restore.lost_ids and not has_member):
         raise Refused(
             f"Cannot cancel the {phased.noun} of cluster {name}: no etcd member has the previous data.",
-            "To restore a different snapshot, run `fairlead snapshot restore ID`.",
+            "To restore a different snapshot, run `fairlead backup snapshot restore ID`.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )
     if not progress.can_abort(state.cluster):
         raise Refused(
             f"Cannot cancel the {phased.noun} of cluster {name}: etcd is already switching to the restored data.",
-            f"Wait until the {phased.noun} is complete, then run `fairlead snapshot undo {name}` again.",
+            f"Wait until the {phased.noun} is complete, then run `fairlead backup snapshot undo {name}` again.",
             reason=Reason.OPERATION_IN_PROGRESS,
         )
     return fail_phase(phased, CANCELED_ERROR, now)
@@ -190,7 +191,8 @@ def _check_snapshot(state: ClusterState, record: SnapshotRecord) -> None:
         failure = record.verification.failure.rstrip(".")
         raise Refused(
             f"Cannot restore snapshot {record.name}: its verification failed: {failure}.",
-            f"Choose another snapshot from `fairlead snapshot ls`, or run `fairlead snapshot verify {record.name}`.",
+            "Choose another snapshot from `fairlead backup snapshot ls`, or run `fairlead backup snapshot verify "
+            f"{record.name}`.",
             reason=Reason.SNAPSHOT_DAMAGED,
         )
     release = catalog.get_cluster_release(state.cluster)
@@ -203,6 +205,6 @@ def _check_snapshot(state: ClusterState, record: SnapshotRecord) -> None:
             raise Refused(
                 f"Cannot restore snapshot {record.name}: it is from {product} {created_with}, and cluster "
                 f"{state.cluster.name} runs the older {running}.",
-                "Choose an older snapshot from `fairlead snapshot ls`.",
+                "Choose an older snapshot from `fairlead backup snapshot ls`.",
                 reason=Reason.SNAPSHOT_INCOMPATIBLE,
             )

@@ -57,7 +57,8 @@ def choose_source(end: PhaseEnd) -> Transition:
     if not revisions and phased.kind is OperationKind.RECOVER:
         return Transition(
             phased,
-            error="no reachable etcd member has usable data. Restore a snapshot with `fairlead snapshot restore ID`",
+            error="no reachable etcd member has usable data. Restore a snapshot with "
+            "`fairlead backup snapshot restore ID`",
         )
     if not revisions or phased.restore.undo_snapshot:
         return Transition(phased)

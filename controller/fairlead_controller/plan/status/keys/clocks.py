@@ -51,6 +51,6 @@ def check_can_reissue(state: ClusterState, now: float) -> None:
         raise Refused(
             f"Cannot start a rotation in cluster {state.cluster.name}: the agent on {join_names(names)} is too old to "
             "replace certificates that were issued while the controller's clock was ahead.",
-            "Check the controller's clock, and upgrade the agents. See `fairlead agents upgrade --help`.",
+            "Check the controller's clock, and upgrade the agents. See `fairlead fleet agents upgrade --help`.",
             reason=Reason.AGENT_TOO_OLD,
         )

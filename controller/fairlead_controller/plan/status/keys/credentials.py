@@ -24,8 +24,8 @@ SHORT_SERIAL_LENGTH = 8
 ENDED_TOKEN_SECONDS = 7 * 86_400
 """How long a pool's last token causes a warning after it stops working. The admin may have stopped the autoscaler."""
 _NEW_CONTEXT = (
-    "`fairlead user create {user} --out FILE` with its role and scope, or `fairlead controller --host HOST admin-cert "
-    "--name {user} --context-file FILE` with its `--role`"
+    "`fairlead user create {user} --out FILE` with its role and scope, or `fairlead fleet controller --host HOST "
+    "admin-cert --name {user} --context-file FILE` with its `--role`"
 )
 _RENEW_CONTEXT = (
     "Run `fairlead status` with a writable copy of the context, and replace all other copies. If the user no longer "
@@ -50,7 +50,7 @@ _TEXTS = {
     ),
     Kind.METRICS_TOKEN: (
         "Metrics token {name} of user {user}",
-        "Run `fairlead metrics token`, update Prometheus, and run `fairlead web revoke {name}`.",
+        "Run `fairlead fleet metrics token`, update Prometheus, and run `fairlead web revoke {name}`.",
     ),
     Kind.DASHBOARD_SESSION: (
         "Dashboard session {name} of user {user}",
@@ -58,12 +58,12 @@ _TEXTS = {
     ),
     Kind.JOIN_TOKEN: (
         "Join token {name} for the autoscaler of pool {pool}",
-        "Run `fairlead token create --cluster {cluster} --pool {pool}` with its --count and --ttl, and put the new "
-        "join command into the autoscaler's user data.",
+        "Run `fairlead node token create --cluster {cluster} --pool {pool}` with its --count and --ttl, and put the "
+        "new join command into the autoscaler's user data.",
     ),
-    Kind.REGISTRY_CA: ("The CA of registry {name}", "Run `fairlead registry set {name}` with a new --ca-file."),
+    Kind.REGISTRY_CA: ("The CA of registry {name}", "Run `fairlead images registry set {name}` with a new --ca-file."),
     Kind.S3_CA: ("The CA of the S3 storage", "Run `fairlead backup set-s3` with a new --ca-file."),
-    Kind.SSO_CA: ("The CA of the single sign-on provider", "Run `fairlead sso set` with a new --ca-file."),
+    Kind.SSO_CA: ("The CA of the single sign-on provider", "Run `fairlead user sso set` with a new --ca-file."),
 }
 """The subject and the fix of each warning."""
 

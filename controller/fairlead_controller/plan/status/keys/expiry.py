@@ -59,7 +59,7 @@ def check_cas(facts: ClusterFacts) -> Iterator[Concern]:
     for name, expires_at in facts.ca_expiries.items():
         if expires_at - facts.now < CA_WARNING_SECONDS:
             reason = f"The {name.noun} of cluster {cluster} {_describe_expiry(expires_at, facts.now)}."
-            remedy = f"Run `fairlead certs rotate {cluster} --ca {name}` to replace the CA."
+            remedy = f"Run `fairlead cluster certs rotate {cluster} --ca {name}` to replace the CA."
             yield Concern((), CERTIFICATES, reason, cure=remedy)
 
 
@@ -74,7 +74,7 @@ def check_certificates(facts: ClusterFacts) -> Iterator[Concern]:
         if has_valid_ca and first is not None and first.expires_at - facts.now < CERTIFICATE_WARNING_SECONDS:
             reason = f"Certificate {first.name} on {first.node} {_describe_expiry(first.expires_at, facts.now)}."
             remedy = (
-                f"Run `fairlead certs ls {facts.cluster.name}` to list all certificates, and "
+                f"Run `fairlead cluster certs ls {facts.cluster.name}` to list all certificates, and "
                 "`docker logs fairlead-agent` on the node to see why the agent has not renewed them."
             )
             yield Concern((first.node,), CERTIFICATES, reason, cure=remedy)

@@ -108,8 +108,8 @@ def check_bundle(previous: Cluster | None, candidate: Cluster) -> Iterator[Findi
             Severity.ERROR,
             "",
             f"The fleet's registry is missing images of Kubernetes {version}: {_format_images(missing)}.",
-            f"Run `fairlead bundle create --kubernetes {version} -o bundle.tar`, then `fairlead bundle import "
-            "bundle.tar`.",
+            f"Run `fairlead images bundle create --kubernetes {version} -o bundle.tar`, then `fairlead images bundle "
+            "import bundle.tar`.",
         )
 
 
@@ -139,8 +139,8 @@ def _format_bundle_remedy(context: ImageContext, *options: str) -> str:
     patches = format_version_options(read_image_versions(map(strip_build_tag, context.images)), context.version)
     arguments = " ".join((f"--platform {context.node.platform}", f"--kubernetes {context.version}", *patches, *options))
     return (
-        f"Run `fairlead bundle create {arguments} -o bundle.tar`, then `fairlead bundle import bundle.tar`, then apply "
-        "the cluster's spec."
+        f"Run `fairlead images bundle create {arguments} -o bundle.tar`, then `fairlead images bundle import "
+        "bundle.tar`, then apply the cluster's spec."
     )
 
 

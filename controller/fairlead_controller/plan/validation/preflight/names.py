@@ -16,7 +16,9 @@ from fairlead_controller.plan.validation.preflight.context import (
 )
 
 _WILDCARD = re.compile(r"^\*(?:\.(\S+))?\s", re.MULTILINE)
-_CHOOSE_ADDRESS_HINT = f"{RECREATE_AGENT_HINT} with `--address ADDRESS` appended (use `fairlead token create --long`)"
+_CHOOSE_ADDRESS_HINT = (
+    f"{RECREATE_AGENT_HINT} with `--address ADDRESS` appended (use `fairlead node token create --long`)"
+)
 
 
 def check_hostname(context: PreflightContext) -> Iterator[PreflightIssue]:

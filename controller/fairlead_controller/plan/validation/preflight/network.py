@@ -166,7 +166,7 @@ def check_ipv6(context: PreflightContext) -> Iterator[PreflightIssue]:
         yield build_error(
             "The agent reports no IPv6 address for the node, but dual stack requires one.",
             f"Add a global or unique local IPv6 address to the network interface that has {context.node.address}. If "
-            "the interface has such an address, run `fairlead agents upgrade`.",
+            "the interface has such an address, run `fairlead fleet agents upgrade`.",
         )
     required = MIN_IPV6_MTU + (0 if context.network.has_custom_cni else context.network.overlay.ipv6_header_bytes)
     if 0 < context.facts.mtu < required:

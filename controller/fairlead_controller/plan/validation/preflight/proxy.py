@@ -34,7 +34,7 @@ def check_proxy(context: PreflightContext) -> Iterator[PreflightIssue]:
             yield build_warning(
                 f"The agent has not installed the fleet's HTTP proxy {proxy.url}.",
                 'Upgrade the agent, and check that the node policy does not set "fleet_images" to false. Run '
-                "`fairlead events --kind registry-not-trusted` to see write errors.",
+                "`fairlead cluster events --kind registry-not-trusted` to see write errors.",
             )
         yield from _check_fleet_is_bypassed(context)
 
@@ -59,8 +59,8 @@ def _check_fleet_is_bypassed(context: PreflightContext) -> Iterator[PreflightIss
         yield build_warning(
             f"Docker sends pulls from the fleet (such as from {proxied[0]}) through the HTTP proxy "
             f"{engine.https_proxy}. These pulls fail if the proxy refuses or cannot reach that address.",
-            f"Add {','.join(entries)} to Docker's NO_PROXY, or run `fairlead proxy set` to let Fairlead manage the "
-            f"proxy. {_format_restart_remedy(context)}",
+            f"Add {','.join(entries)} to Docker's NO_PROXY, or run `fairlead images proxy set` to let Fairlead manage "
+            f"the proxy. {_format_restart_remedy(context)}",
         )
 
 

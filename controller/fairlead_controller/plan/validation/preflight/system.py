@@ -114,7 +114,7 @@ def check_kernel(context: PreflightContext) -> Iterator[PreflightIssue]:
     if uses_wireguard and Capability.WIREGUARD not in context.facts.capabilities:
         yield build_error(
             "The agent is too old to test the kernel for WireGuard, which `network.encryption` requires.",
-            "Run `fairlead agents upgrade`.",
+            "Run `fairlead fleet agents upgrade`.",
         )
     for feature in (name for name in context.inspection.missing_features if name not in unneeded):
         purpose = _FEATURE_PURPOSES.get(feature, "Kubernetes")
@@ -130,7 +130,7 @@ def check_libc(context: PreflightContext) -> Iterator[PreflightIssue]:
         state = "uses musl instead of glibc" if context.facts.libc == MUSL else "has no glibc at the standard path"
         yield build_warning(
             f"The server {state}, so it can run only a kubelet that was built from source.",
-            "Create every image bundle for this fleet with `fairlead bundle create --from source`.",
+            "Create every image bundle for this fleet with `fairlead images bundle create --from source`.",
         )
 
 

@@ -84,7 +84,7 @@ def check_agents(current: ClusterState) -> Iterator[Finding]:
         yield build_error(
             AGENT_VERSION,
             f"The agent on {join_names(names)} is too old for a minor upgrade.",
-            "Upgrade the agents to the controller's version first. See `fairlead agents upgrade --help`.",
+            "Upgrade the agents to the controller's version first. See `fairlead fleet agents upgrade --help`.",
         )
 
 

@@ -38,7 +38,8 @@ def check_version_step(previous: Cluster, candidate: Cluster) -> Iterator[Findin
             VERSION_STEP,
             f"Kubernetes does not support a downgrade from 1.{current} to 1.{target}.",
             f"`fairlead rollout undo {name}` works only until an upgrade's point of no return. Afterward, choose a "
-            f"snapshot from before the upgrade in `fairlead snapshot ls {name}`, and run `fairlead snapshot restore`.",
+            f"snapshot from before the upgrade in `fairlead backup snapshot ls {name}`, and run `fairlead backup "
+            "snapshot restore`.",
             VERSION_PATH,
         )
     elif target > current + 1:
