@@ -62,7 +62,7 @@ def parse_fields(spec_yaml: str, file_name: str) -> ClusterSpec:
 def _load_content(spec_yaml: str, files: Mapping[str, str], file_name: str) -> tuple[Any, LineIndex]:
     """Return the top-level mapping of a spec with its line numbers, or raise `Invalid`."""
     if kind := _find_manifest_kind(spec_yaml):
-        problem = Problem(file_name, f"the file is a Kubernetes manifest ({kind}), not a cluster spec.")
+        problem = Problem(f"{file_name}:1", f"the file is a Kubernetes manifest ({kind}), not a cluster spec.")
         raise Invalid(f"{file_name} has 1 problem.", _MANIFEST_NEXT_STEP, [problem], Reason.SPEC_INVALID)
     try:
         content, lines = load_yaml_with_lines(spec_yaml, file_name)

@@ -65,7 +65,7 @@ def outage(beside, monkeypatch):
 def test_script_gets_the_commands(fairlead, words):
     result = fairlead(*words, "--context", "test")
     assert result.code == 1
-    for command in ("volume restore", "snapshot restore", "node replace", "controller --host", "cluster rebuild"):
+    for command in ("volume restore", "backup snapshot restore", "node replace", "fleet controller", "cluster rebuild"):
         assert f"fairlead --context test {command}" in result.out
 
 
@@ -86,7 +86,7 @@ def test_snapshot_is_offered(beside, world, answer, commands):
     storage.records[SNAPSHOT], storage.contents[SNAPSHOT] = record, b""
     beside.store(lambda stored: stored.snapshots.put(replace(record, copies=copies)))
     answer(2)
-    assert commands == [f"snapshot restore {SNAPSHOT}"]
+    assert commands == [f"backup snapshot restore {SNAPSHOT}"]
 
 
 def test_failed_node_is_offered(world, answer, commands, monkeypatch):
@@ -114,8 +114,8 @@ def test_takeover_comes_first_during_an_outage(outage, fairlead, answer, command
     answer(1, "1", "", "")  # A number is not a server.
     answer(2, "new-1", "s3://b/p", "key", "credentials", "", "", "")
     assert commands == [
-        "controller --host web-2 restore",
-        "controller --host new-1 restore --from s3://b/p --key-file key --s3-credentials-file credentials",
+        "fleet controller --host web-2 restore",
+        "fleet controller --host new-1 restore --from s3://b/p --key-file key --s3-credentials-file credentials",
     ]
 
 

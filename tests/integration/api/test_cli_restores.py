@@ -69,7 +69,9 @@ def test_an_interrupted_restore_can_be_followed_and_aborted(
         patch.setattr(flow, "follow_operation", interrupt)
         result = fairlead(*RESTORE, "--yes", "lab")
     assert result.code == 130
-    assert all(f"`fairlead {command}`" in result.err for command in ("rollout status lab --wait", "snapshot undo lab"))
+    assert all(
+        f"`fairlead {command}`" in result.err for command in ("rollout status lab --wait", "backup snapshot undo lab")
+    )
     assert fairlead(*RESTORE, "--no-wait").code == 0
     assert list_operation_kinds(beside) == ["restore", "apply"]
     result = fairlead("snapshot", "undo", "lab", "--yes", "lab")

@@ -100,7 +100,7 @@ class Fleet(three_servers.ThreeServers):
     async def confirm(self, number):
         async with self.connect(number) as client:
             await client.fleet.confirm_fleet()
-        await wait_until(lambda: len(self.notifier._deps.sessions.get_reachable_ids()) == 3 - len(self.down))
+        await wait_until(lambda: len(self.notifier._core.sessions.get_reachable_ids()) == 3 - len(self.down))
 
     def back_up(self):
         path = self.first.directory / "backup.db"
@@ -256,5 +256,5 @@ async def test_a_drill_has_no_destination(fleet):
         fleet.get_data_dir(4), backup, key, fleet.first.clock, "127.0.0.4", is_drill=True
     )
     await fleet.start_controller(4)
-    stored = await fleet.notifier._deps.store.read(lambda repositories: repositories.notifications.get_settings())
+    stored = await fleet.notifier._core.store.read(lambda repositories: repositories.notifications.get_settings())
     assert stored == NotificationSettings()

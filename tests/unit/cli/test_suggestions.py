@@ -18,10 +18,10 @@ DESTRUCTIVE_HELP = re.compile(
 
 
 def list_commands() -> Iterator[tuple[str, str, str]]:
-    """Yield the group, name and help text of every subcommand."""
+    """Yield the group, name and help text of every visible subcommand."""
     for group, lazy in main.COMMANDS.items():
         subcommands: dict[str, Any] = getattr(load_command(group, lazy), "commands", {})
-        yield from ((group, name, command.help or "") for name, command in subcommands.items())
+        yield from ((group, name, command.help or "") for name, command in subcommands.items() if not command.hidden)
 
 
 def run_failing_command(capsys: pytest.CaptureFixture[str], *arguments: str) -> str:

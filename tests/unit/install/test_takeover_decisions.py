@@ -67,7 +67,9 @@ def test_repair_commands_depend_on_the_quorum(roles, selector, verbs):
         for number, role in enumerate(roles)
     ]
     commands = [step.format() for step in list_repair_steps(cluster, config, nodes)]
-    assert [command.split()[2] for command in commands if not command.startswith("#")] == verbs.split()
+    assert [
+        command.replace("backup ", "").split()[2] for command in commands if not command.startswith("#")
+    ] == verbs.split()
 
 
 def test_install_on_the_survivors_creates_no_fleet_and_names_the_takeover():

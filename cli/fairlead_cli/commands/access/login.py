@@ -108,19 +108,20 @@ def login(
     if device is None:
         device = not has_display()
     options = LoginOptions(device, port, role or "", tenant)
-    if invitation:
-        new_context = _log_in_with_invitation(_read_input(), name, force)
-    elif has_sso_options:
-        if (sso_context := _try_sso_login(address, previous, name, force, options)) is None:
+    text = address if has_sso_options else _read_unless_renewing(previous)
+    new_context = None if invitation else _try_sso_login(text, previous, name, force, options)
+    if new_context is None:
+        if has_sso_options:
             raise _build_address_error(address)
-        new_context = sso_context
-    else:
-        # A piped invitation is used in any context. At a terminal, an SSO context needs no input.
-        text = "" if previous and sys.stdin.isatty() else _read_input()
-        new_context = _try_sso_login(text, previous, name, force, options) or _log_in_with_invitation(text, name, force)
+        new_context = _log_in_with_invitation(text, name, force)
     contexts.save(new_context)
     contexts.use(new_context.name)
     _print_login(new_context, output)
+
+
+def _read_unless_renewing(previous: contexts.Context | None) -> str:
+    """A piped invitation is used in any context. At a terminal, an SSO context needs no input."""
+    return "" if previous and sys.stdin.isatty() else _read_input()
 
 
 def _try_sso_login(

@@ -18,7 +18,7 @@ from fairlead_wire.display.log_excerpts import shorten_excerpt
 
 CHANGE = "change"
 """The subject of these concerns."""
-_RESTORE_COMMANDS = {OperationKind.RESTORE: "snapshot restore", OperationKind.RECOVER: "cluster recover"}
+_RESTORE_COMMANDS = {OperationKind.RESTORE: "backup snapshot restore", OperationKind.RECOVER: "cluster recover"}
 
 
 def check_restore(facts: HealthFacts) -> Iterator[Concern]:

@@ -83,7 +83,7 @@ def _advise_during_restore(state: ClusterState, unreachable: Sequence[Node]) -> 
     phased = state.cluster.phased
     if phased is None or not any(node.id in phased.restore.member_ids for node in unreachable):
         return "The running restore continues without the unreachable control plane nodes."
-    command = f"snapshot restore {phased.restore.snapshot}"
+    command = f"backup snapshot restore {phased.restore.snapshot}"
     if phased.kind is OperationKind.RECOVER:
         command = f"cluster recover {state.cluster.name}"
     return f"If a server is permanently lost, run `fairlead {command}` to start again without it."
