@@ -20,6 +20,7 @@ from fairlead_wire.applications.fields import (
     get_key,
     get_time,
 )
+from fairlead_wire.applications.node_state import NodeState
 from fairlead_wire.applications.pod_status import PodTrouble, read_trouble
 from fairlead_wire.kubernetes.ingress_keys import CLASS_ANNOTATION
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_controller, get_field, get_list, get_map
@@ -164,6 +165,7 @@ class ClusterObjects:
     volume_nodes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     storage_classes: set[str] = field(default_factory=set)
     are_nodes_ready: dict[str, bool] = field(default_factory=dict)
+    nodes: dict[str, NodeState] = field(default_factory=dict)
     events: dict[tuple[str, str, str], str] = field(default_factory=dict)
 
 

@@ -10,6 +10,7 @@ from urllib.parse import quote, urlencode
 from fairlead_wire.applications import objects as readers
 from fairlead_wire.applications.certificates import read_tls_secret
 from fairlead_wire.applications.fields import Document, clean_text, get_key, get_time, is_node_ready
+from fairlead_wire.applications.node_state import read_node
 from fairlead_wire.applications.objects import ClusterObjects, WorkloadKey
 from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
 from fairlead_wire.protocol import acme
@@ -49,7 +50,7 @@ async def read_objects(fetch: Fetch, now: float) -> ClusterObjects:
     has_trouble = any(pod.trouble for pod in objects.pods)
     if has_trouble:
         await reader.read_nodes()
-    if any(pod.trouble and pod.trouble.claims and not pod.node for pod in objects.pods):
+    if any(pod.trouble and pod.trouble.claims and not pod.trouble.has_sandbox for pod in objects.pods):
         await reader.read_storage()
     pod_counts = Counter(pod.workload for pod in objects.pods)
     is_incomplete = any(pod_counts[key] < item.replicas for key, item in objects.controllers.items())
@@ -145,6 +146,7 @@ class _ObjectReader:
             for name in (get_key(item)[1], get_field(item, "metadata", "labels", "kubernetes.io/hostname")):
                 if name:
                     self.objects.are_nodes_ready[name] = is_node_ready(item)
+                    self.objects.nodes[name] = read_node(item)
 
     async def read_storage(self) -> None:
         async for item in self._list("/api/v1/persistentvolumeclaims"):
