@@ -7,9 +7,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from math import inf
 
-from fairlead_wire.applications.fields import format_list
 from fairlead_wire.applications.objects import ClusterObjects, Pod
 from fairlead_wire.applications.pod_status import MIN_CRASHES, PodPhase, PodTrouble
+from fairlead_wire.applications.scheduling import (
+    UNSCHEDULABLE,
+    VOLUME_NODE_NOT_READY,
+    find_scheduling_obstacle,
+    find_volume_node,
+)
 from fairlead_wire.protocol.applications import Diagnosis
 
 FAILURE_SECONDS = 60
@@ -22,15 +27,17 @@ _PROBE_RESULT = re.compile(r"statuscode: \d+|connection refused|deadline exceede
 """The rest of a probe's event can be a command's output, which can have secrets."""
 _MOUNT_EVENTS = ("FailedMount", "FailedAttachVolume")
 _SANDBOX_EVENT = "FailedCreatePodSandBox"
+_MISSING_DIRECTORY = re.compile(r'NewMounter initialization failed for volume "([^"]+)" ?: path "')
+"""The kubelet's event for a local volume without its directory. The end of a long message is cut off."""
+_PHASES_AFTER_SCHEDULING = (PodPhase.CREATING, PodPhase.INITIALIZING, PodPhase.CRASHING, PodPhase.NOT_READY)
+"""The phases of a pod that cannot mount a volume. After a reboot, its containers still show their last exit."""
+_SELF_UPDATING_KINDS = ("Deployment", "DaemonSet")
+"""These workloads replace a broken pod when their template changes. A StatefulSet waits until the pod is ready."""
 _SCHEDULING_FIXES = {
-    "disk-pressure": "Free disk space on the node. Run `fairlead status` to see which disk is full.",
-    "Insufficient": "Lower the pod's resource requests, or add a node.",
     "Too many pods": "Delete pods, or add a node.",
     "free ports": "Remove the pod's hostPort, or run fewer replicas than nodes.",
     "anti-affinity": "Run fewer replicas than nodes, or make the anti-affinity a preference.",
     "affinity/selector": "Correct the pod's nodeSelector or affinity, or label a node.",
-    "were unschedulable": "Run `fairlead node uncordon NODE` when the node's maintenance is complete.",
-    "taint": "Add a toleration to the pod, or remove the taint. Run `fairlead status` to check the nodes.",
 }
 
 
@@ -56,6 +63,16 @@ class _UnreadyPod:
         namespace, name = self.pod.key
         return f"`{' '.join(('kubectl', '-n', namespace, verb, name, *options))}`"
 
+    def suggest_setting(self, advice: str, setting: str, *options: str) -> str:
+        """Return advice as a sentence, with the `kubectl set` command for the pod's workload if one works."""
+        workload = self.pod.workload
+        if workload is None or workload.kind not in _SELF_UPDATING_KINDS:
+            return f"{advice}."
+        target = f"{workload.kind.lower()}/{workload.name}"
+        return (
+            f"{advice}, for example with `kubectl -n {workload.namespace} set {setting} {target} {' '.join(options)}`."
+        )
+
     def build_diagnosis(self, code: str, fix: str, *facts: str, seconds: float = FAILURE_SECONDS) -> Diagnosis:
         """Return a diagnosis that becomes a failure `seconds` after the trouble began. Empty facts are omitted."""
         since = self.trouble.since
@@ -70,6 +87,8 @@ def diagnose_pod(pod: Pod, trouble: PodTrouble, objects: ClusterObjects) -> Diag
     unready = _UnreadyPod(pod, trouble, event, objects)
     if not objects.are_nodes_ready.get(pod.node, True):
         return _diagnose_unready_node(unready)
+    if event.startswith(_MOUNT_EVENTS) and trouble.phase in _PHASES_AFTER_SCHEDULING:
+        return _diagnose_mount(unready)
     return _DIAGNOSE_BY_PHASE[trouble.phase](unready)
 
 
@@ -98,28 +117,42 @@ def _diagnose_gate(unready: _UnreadyPod) -> Diagnosis:
 
 
 def _diagnose_scheduling(unready: _UnreadyPod) -> Diagnosis:
+    namespace = unready.pod.key[0]
+    trouble = unready.trouble
     effect = f"{unready.name} cannot be scheduled"
-    for claim in unready.trouble.claims:
-        if problem := _diagnose_claim(unready.pod.key[0], claim, unready.objects):
-            return unready.build_diagnosis(problem.code, problem.fix, effect, *problem.facts)
-    message = unready.trouble.message
-    if not message:
+    node = find_volume_node(namespace, trouble, unready.objects)
+    if problem := find_scheduling_obstacle(namespace, trouble, unready.objects):
+        diagnosis = unready.build_diagnosis(problem.code, problem.fix, effect, *problem.facts)
+        node = node or problem.node
+    elif trouble.message:
+        diagnosis = unready.build_diagnosis(UNSCHEDULABLE, _suggest_scheduling_fix(unready), effect, trouble.message)
+    else:
         fact = f"{unready.name} waits for a node or a volume"
-        return unready.build_diagnosis(STARTING, unready.default_fix, fact, seconds=PROGRESS_SECONDS)
-    fix = next((fix for text, fix in _SCHEDULING_FIXES.items() if text in message), unready.default_fix)
-    return unready.build_diagnosis("unschedulable", fix, effect, message)
+        diagnosis = unready.build_diagnosis(STARTING, unready.default_fix, fact, seconds=PROGRESS_SECONDS)
+    # Kubernetes has already waited for the node, and the replacement of an evicted pod must not wait again.
+    due_at = 0.0 if diagnosis.code == VOLUME_NODE_NOT_READY else diagnosis.due_at
+    return replace(diagnosis, node=node, due_at=due_at)
+
+
+def _suggest_scheduling_fix(unready: _UnreadyPod) -> str:
+    """Return the fix for a pod that the state of the nodes does not explain."""
+    message = unready.trouble.message
+    if "Insufficient" in message:
+        advice = "Add a node, or lower the pod's resource requests"
+        return unready.suggest_setting(advice, "resources", "--requests=cpu=CPU,memory=SIZE")
+    return next((fix for text, fix in _SCHEDULING_FIXES.items() if text in message), unready.default_fix)
 
 
 def _diagnose_image_pull(unready: _UnreadyPod) -> Diagnosis:
     trouble = unready.trouble
     fact = f"{unready.name} cannot pull the image {trouble.image}"
-    return unready.build_diagnosis("image-pull-failed", _suggest_image_fix(trouble), fact, trouble.message)
+    return unready.build_diagnosis("image-pull-failed", _suggest_image_fix(unready), fact, trouble.message)
 
 
 def _diagnose_container_config(unready: _UnreadyPod) -> Diagnosis:
     message = unready.trouble.message
     fact = f"{unready.name} cannot create its container {unready.trouble.container}"
-    return unready.build_diagnosis("container-config-invalid", _suggest_config_fix(message), fact, message)
+    return unready.build_diagnosis("container-config-invalid", _suggest_config_fix(unready, message), fact, message)
 
 
 def _diagnose_crash(unready: _UnreadyPod) -> Diagnosis:
@@ -131,17 +164,38 @@ def _diagnose_crash(unready: _UnreadyPod) -> Diagnosis:
     return replace(diagnosis, since=0.0, due_at=0.0 if trouble.restarts >= MIN_CRASHES else diagnosis.due_at)
 
 
+def _diagnose_mount(unready: _UnreadyPod) -> Diagnosis:
+    effect = f"{unready.name} cannot mount a volume"
+    message = unready.event.partition(": ")[2]
+    if claim := _find_claim_without_directory(unready):
+        node = unready.pod.node
+        fact = f"the volume of its claim {unready.pod.key[0]}/{claim} is on node {node}, where its directory is missing"
+        fix = (
+            f"Check that the disk of the volumes is mounted on {node}. "
+            "If the data is lost, run `fairlead volume restore --missing`."
+        )
+        return unready.build_diagnosis("volume-directory-missing", fix, effect, fact)
+    return unready.build_diagnosis("mount-failed", _suggest_config_fix(unready, message), effect, message)
+
+
+def _find_claim_without_directory(unready: _UnreadyPod) -> str:
+    """Return the name of the pod's claim whose local volume the kubelet cannot find, or ""."""
+    if match := _MISSING_DIRECTORY.search(unready.event):
+        for name in unready.trouble.claims:
+            claim = unready.objects.claims.get((unready.pod.key[0], name))
+            if claim and claim.volume == match[1]:
+                return name
+    return ""
+
+
 def _diagnose_start(unready: _UnreadyPod) -> Diagnosis:
     name = unready.name
     message = unready.event.partition(": ")[2]
-    if unready.event.startswith(_MOUNT_EVENTS):
-        fix = _suggest_config_fix(message)
-        return unready.build_diagnosis("mount-failed", fix, f"{name} cannot mount a volume", message)
     if unready.event.startswith(_SANDBOX_EVENT):
         return unready.build_diagnosis("sandbox-failed", unready.default_fix, f"{name} cannot start", message)
-    if unready.trouble.phase is PodPhase.INITIALIZING:
-        step = "its init containers"
-        fix = f"Run {unready.format_command('logs', '--all-containers')}, or describe the pod."
+    if container := unready.trouble.init_container:
+        step = f"its init container {container}"
+        fix = f"Run {unready.format_command('logs', '-c', container)} to see its progress."
     else:
         step = "its image or its volumes"
         fix = unready.default_fix
@@ -153,7 +207,7 @@ def _diagnose_readiness(unready: _UnreadyPod) -> Diagnosis:
     subject = f"container {trouble.container} of {unready.name}" if trouble.container else unready.name
     fix = unready.default_fix
     if trouble.probe:
-        fix = f"Check the probe's path and port, and run {unready.format_command('logs')}."
+        fix = f"Check the probe's path and port, and run {unready.format_command('logs', '-c', trouble.container)}."
     cause = _describe_probe_failure(trouble, unready.event)
     diagnosis = unready.build_diagnosis(PROBE_FAILED, fix, f"{subject} is not ready", cause)
     return replace(diagnosis, due_at=diagnosis.due_at + trouble.allowance)
@@ -183,68 +237,42 @@ def _explain_crash(unready: _UnreadyPod) -> tuple[str, str, str]:
     """Return the code, the cause and the fix of a crash loop."""
     trouble = unready.trouble
     event = unready.event
-    logs = unready.format_command("logs", "-c", trouble.container, "--previous")
+    logs = unready.format_command("logs", "-c", trouble.container)
+    # Between two runs, `--previous` selects a container that the kubelet has deleted. Users read the advice later.
+    hint = " While the container is running, add --previous." if trouble.is_running else ""
     if trouble.reason == "OOMKilled":
         limit = f"its memory limit of {trouble.memory_limit}" if trouble.memory_limit else "the node's free memory"
-        return "out-of-memory", f"it uses more than {limit}", "Raise the container's memory request and limit."
+        options = ("-c", trouble.container, "--requests=memory=SIZE", "--limits=memory=SIZE")
+        fix = unready.suggest_setting("Raise the container's memory request and limit", "resources", *options)
+        return "out-of-memory", f"it uses more than {limit}", fix
     if trouble.message:
         return "start-failed", f"it cannot start: {trouble.message}", "Correct the container's command or its mounts."
     if event.startswith("Unhealthy") and re.search("(Liveness|Startup) probe", event):
-        fix = f"Correct the probe, or give the start more time with a startupProbe. Also run {logs}."
+        fix = f"Correct the probe, or give the start more time with a startupProbe. Also run {logs}.{hint}"
         return "liveness-probe-failed", _describe_probe_failure(trouble, event), fix
     if trouble.exit_code == 0:
-        fix = f"Give it a command that keeps running in the foreground. Run {logs} to see its output."
+        fix = f"Give it a command that keeps running in the foreground. Run {logs} to see its output.{hint}"
         return "crash-loop", "its process exits with code 0", fix
-    return "crash-loop", f"its process exits with code {trouble.exit_code}", f"Run {logs} to see the error."
+    return "crash-loop", f"its process exits with code {trouble.exit_code}", f"Run {logs} to see the error.{hint}"
 
 
-def _suggest_image_fix(trouble: PodTrouble) -> str:
+def _suggest_image_fix(unready: _UnreadyPod) -> str:
+    trouble = unready.trouble
     if "platform" in trouble.message:
         return "Build the image for the node's architecture."
     if trouble.reason == "ErrImageNeverPull":
         return "Push the image with `fairlead images push IMAGE`, and remove `imagePullPolicy: Never`."
+    correction = unready.suggest_setting("Correct a wrong name or tag", "image", f"{trouble.container}=IMAGE")
     return (
-        "Check the image's name and tag. A private registry needs an imagePullSecret. "
+        f"{correction} A private registry needs an imagePullSecret. "
         "For your own image, run `fairlead images push IMAGE`."
     )
 
 
-def _suggest_config_fix(message: str) -> str:
+def _suggest_config_fix(unready: _UnreadyPod, message: str) -> str:
     if "runAsNonRoot" in message:
         return "Set a numeric runAsUser, or build the image with a numeric USER."
     if re.search("not found|couldn't find key|non-existent", message):
-        return "Create the missing object or key in the pod's namespace, or correct its name."
-    return "Correct the pod's spec."
-
-
-def _diagnose_claim(namespace: str, name: str, objects: ClusterObjects) -> Diagnosis | None:
-    """Return why a claim keeps its pod from being scheduled, if it does."""
-    subject = f"its claim {namespace}/{name}"
-    if (claim := objects.claims.get((namespace, name))) is None:
-        return Diagnosis("claim-missing", (f"{subject} does not exist",), "Create the claim, or correct its name.")
-    restore = (
-        "Run `fairlead volume restore --missing` to restore it from a backup. "
-        "If there is none, the command offers an empty volume."
-    )
-    if claim.phase == "Lost":
-        return Diagnosis("volume-lost", (f"the PersistentVolume of {subject} was deleted",), restore)
-    nodes = objects.volume_nodes.get(claim.volume, ())
-    if nodes and not any(map(objects.are_nodes_ready.get, nodes)):
-        fact = f"the volume of {subject} is on node {nodes[0]}"
-        if nodes[0] in objects.are_nodes_ready:
-            fix = f"Run `fairlead why {nodes[0]}`. If the server is lost, see docs/guides/lost-server.md."
-            return Diagnosis("volume-node-not-ready", (f"{fact}, which is not ready",), fix)
-        return Diagnosis("volume-lost", (f"{fact}, which has left the cluster",), restore)
-    if claim.phase != "Pending":
-        return None
-    if claim.storage_class not in objects.storage_classes and not claim.volume:
-        wanted = f"the StorageClass {claim.storage_class}, which does not exist"
-        fact = f"{subject} has {wanted if claim.storage_class else 'no StorageClass'}"
-        classes = format_list(sorted(objects.storage_classes))
-        fix = f"Delete the claim, and create it with one of these classes: {classes}."
-        return Diagnosis("storage-class-missing", (fact,), fix)
-    if event := objects.events.get(("PersistentVolumeClaim", namespace, name)):
-        fix = "Use the access mode ReadWriteOnce, or the add-on `sharedStorage`." if claim.is_shared else ""
-        fix = fix or f"Run `kubectl -n {namespace} describe pvc {name}` for details."
-        return Diagnosis("claim-pending", (f"{subject} has no volume", event.partition(": ")[2]), fix)
-    return None
+        listing = f"`kubectl -n {unready.pod.key[0]} get configmaps,secrets`"
+        return f"Create the missing object or key, or correct its name. Run {listing} to list the existing objects."
+    return unready.default_fix

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from fairlead_wire.applications.fields import Document, clean_text, find_condition, get_creation_time, get_time
+from fairlead_wire.applications.node_state import Toleration, read_tolerations
 from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map, is_pod_ready
 
 MIN_CRASHES = 3
@@ -50,7 +51,9 @@ class PodTrouble:
     """The state of a pod that is not ready.
 
     `since` is a Unix time. `allowance` is the number of seconds that the pod's probes allow for its start. For a crash,
-    `reason` and `exit_code` describe the last exit.
+    `reason` and `exit_code` describe the last exit, and `is_running` is whether the container has started again.
+    `init_container` is the running init container that the pod waits for. Only an unscheduled pod has `tolerations`
+    and a `node_selector`.
     """
 
     phase: PodPhase
@@ -66,6 +69,10 @@ class PodTrouble:
     allowance: float = 0.0
     memory_limit: str = ""
     probe: str = ""
+    is_running: bool = False
+    init_container: str = ""
+    tolerations: tuple[Toleration, ...] = ()
+    node_selector: tuple[tuple[str, str], ...] = ()
 
 
 def read_trouble(pod: Document, now: float) -> PodTrouble | None:
@@ -87,12 +94,22 @@ def read_trouble(pod: Document, now: float) -> PodTrouble | None:
         return replace(trouble, phase=PodPhase.GATED, message=spec["schedulingGates"][0]["name"])
     if not spec.get("nodeName"):
         message = clean_text(find_condition(status, "PodScheduled").get("message", "").partition(" preemption:")[0])
-        return replace(trouble, phase=PodPhase.UNSCHEDULED, message=message)
+        trouble = replace(trouble, phase=PodPhase.UNSCHEDULED, message=message, tolerations=read_tolerations(spec))
+        return replace(trouble, node_selector=tuple(get_map(spec, "nodeSelector").items()))
+    trouble = replace(trouble, init_container=_find_running_init_container(status))
     containers = {item["name"]: item for item in (*get_list(spec, "initContainers"), *get_list(spec, "containers"))}
     candidates = [_read_container(trouble, item, containers.get(item["name"], {}), now) for item in statuses]
     order = list(PodPhase)
     worst = min(filter(None, candidates), key=lambda item: order.index(item.phase), default=None)
     return worst or replace(trouble, phase=PodPhase.NOT_READY if statuses else PodPhase.CREATING)
+
+
+def _find_running_init_container(pod_status: Document) -> str:
+    """Return the name of the last init container that is running and not ready. Earlier ones are sidecars."""
+    statuses = reversed(get_list(pod_status, "initContainerStatuses"))
+    return next(
+        (item["name"] for item in statuses if "running" in get_map(item, "state") and not item.get("ready")), ""
+    )
 
 
 def _is_crashing(status: Document, now: float) -> bool:
@@ -160,6 +177,7 @@ def _read_crash(trouble: PodTrouble, status: Document, spec: Document) -> PodTro
         restarts=status.get("restartCount", 0) if _was_short(last) else 0,
         memory_limit=get_field(spec, "resources", "limits", "memory") or "",
         probe=_describe_probe(spec.get("livenessProbe") or spec.get("startupProbe")),
+        is_running="running" in get_map(status, "state"),
     )
 
 

@@ -15,6 +15,8 @@ DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE = "DiskPressure", "MemoryPressure",
 NETWORK_UNAVAILABLE = "NetworkUnavailable"
 NODE_CONDITIONS = (DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE, NETWORK_UNAVAILABLE)
 """From the status of the agent's own Node. The message is the condition's reason and message."""
+PRESSURE_DELAY_NOTE = "The node accepts pods again 5 minutes after the shortage ends, by default."
+"""The kubelet keeps a pressure condition for its `evictionPressureTransitionPeriod`."""
 
 TAINTS = "taints"
 """The message lists the taints that users have put on the agent's own Node and that block new pods."""

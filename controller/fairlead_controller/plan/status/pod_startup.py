@@ -31,18 +31,20 @@ _NODE_CONDITIONS: Mapping[str, tuple[str, str, str]] = {
         PRESSURE,
         "The node's free disk space or inodes are below the kubelet's eviction threshold.",
         "Free up disk space on {node}, or lower `spec.components.kubelet.config.evictionHard`. "
-        "Run `fairlead node show {node}` to see its disks and its largest volumes.",
+        "Run `fairlead node show {node}` to see its disks and its largest volumes. " + conditions.PRESSURE_DELAY_NOTE,
     ),
     conditions.MEMORY_PRESSURE: (
         PRESSURE,
         "The node's available memory is below the kubelet's eviction threshold. Only pods with resource requests "
         "are admitted.",
-        "Free up memory on {node}, or lower `spec.components.kubelet.config.evictionHard`.",
+        "Free up memory on {node}, or lower `spec.components.kubelet.config.evictionHard`. "
+        + conditions.PRESSURE_DELAY_NOTE,
     ),
     conditions.PID_PRESSURE: (
         PRESSURE,
         "The node's available process IDs are below the kubelet's eviction threshold.",
-        "Stop processes on {node}, raise `kernel.pid_max`, or lower `spec.components.kubelet.config.evictionHard`.",
+        "Stop processes on {node}, raise `kernel.pid_max`, or lower `spec.components.kubelet.config.evictionHard`. "
+        + conditions.PRESSURE_DELAY_NOTE,
     ),
     conditions.NETWORK_UNAVAILABLE: (
         NETWORK,
