@@ -34,7 +34,6 @@ MAX_ROUTE_RULES = 256
 """An HTTPRoute has a rule for each combination of a hostname and a backend."""
 _PROXIES = ("istio-proxy", "linkerd-proxy")
 """These sidecars redirect connections, so the listening ports prove nothing."""
-_ROLLOUT_LABELS = ("pod-template-hash", "controller-revision-hash", "pod-template-generation")
 _VOLUME_NODE_LABELS = ("kubernetes.io/hostname", "metadata.name")
 
 
@@ -204,11 +203,6 @@ def read_pod(pod: Document, now: float) -> Pod | None:
 
 def _read_labels(document: Document) -> Labels:
     return {sys.intern(key): sys.intern(value) for key, value in get_map(document, "metadata", "labels").items()}
-
-
-def omit_rollout_labels(labels: Labels) -> Labels:
-    """Return the labels that a user would write in a selector."""
-    return {key: value for key, value in labels.items() if key not in _ROLLOUT_LABELS}
 
 
 def read_controller(document: Document, kind: str) -> Controller:
