@@ -34,7 +34,7 @@ from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_
 from fairlead_cli.framework.prompts import ask, is_interactive, require_consent
 from fairlead_cli.render.console import colorize, print_err
 from fairlead_cli.render.keys.rotations import format_dependents
-from fairlead_cli.render.phases import format_phase_state, format_rolling_summary
+from fairlead_cli.render.phases import format_phase_state, format_rolling_summary, format_wave_deadline
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.rollouts.revisions import format_history, format_revision
 from fairlead_wire.display.fleet_summary import describe_change
@@ -493,7 +493,8 @@ def _format_status(run: OperationRun, operation: Operation) -> str:
     steps = phases or [f"  {item.node} {item.component}: {item.message}" for item in islice(waiting, 10)]
     summary = format_rolling_summary(operation) or f"{describe_change(operation)}: {state}. {operation.error}".strip()
     advice = f"  → {next_step}" if next_step else ""
-    return "\n".join(filter(None, (summary, *steps, *operation.restore.findings, advice)))
+    deadline = format_wave_deadline(operation)
+    return "\n".join(filter(None, (summary, *steps, deadline, *operation.restore.findings, advice)))
 
 
 def _advise_on_restore(run: OperationRun, name: str) -> str:

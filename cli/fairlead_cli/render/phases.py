@@ -10,13 +10,20 @@ from fairlead_cli.render.console import is_terminal, print_out
 from fairlead_cli.render.display import LineDisplay, ProgressDisplay, TableDisplay
 from fairlead_wire.display.backups import describe_current_phase
 from fairlead_wire.display.fleet_summary import describe_change
-from fairlead_wire.display.formatting import format_duration, get_short_name, to_epoch_seconds
+from fairlead_wire.display.formatting import format_duration, format_local_time, get_short_name, to_epoch_seconds
 from fairlead_wire.display.rolling import AWAIT_DROP, get_rolling_state, get_running_phase
 
 if TYPE_CHECKING:
     from rich.table import Table
 
 MESSAGE_INTERVAL_SECONDS = 10.0
+_STAGE_GOALS = {
+    "record": "{node} is ready to start",
+    "drain": "{node} is drained",
+    "work": "{node} is healthy again",
+    "uncordon": "{node} is uncordoned",
+    "recover": "the workloads are ready again",
+}
 
 
 def create_phase_display(now: Callable[[], float]) -> ProgressDisplay[operations_pb2.Operation]:
@@ -37,6 +44,20 @@ def format_rolling_summary(operation: operations_pb2.Operation) -> str:
 def format_phase_state(operation: operations_pb2.Operation, phase: operations_pb2.OperationPhase) -> str:
     """Return the state of a phase. The API reports the current phase as running even if it is paused or stopped."""
     return get_rolling_state(operation) if phase.state == "running" else phase.state
+
+
+def format_wave_deadline(operation: operations_pb2.Operation) -> str:
+    """Format the next time limit of an operation's wave with its extension, or return "" if there is none."""
+    if not operation.rolling.HasField("wave_deadline"):
+        return ""
+    deadline = operation.rolling.wave_deadline
+    goal = _STAGE_GOALS.get(deadline.stage, "{node} has completed its step").format(node=deadline.node)
+    text = f"Deadline: {format_local_time(deadline.expire_time)}. The operation stops then, unless {goal}."
+    if deadline.extension_seconds:
+        text += (
+            f"\nThe deadline is extended by {deadline.extension_seconds // 60} min, because {deadline.node} is slow."
+        )
+    return text
 
 
 def format_pause(operation: operations_pb2.Operation) -> str:

@@ -6,6 +6,7 @@ import json
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -20,6 +21,7 @@ from fairlead_controller.model.reboot_window import COMPLETE, EVENT_KINDS, INCOM
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.fake_agent import FakeAgent, report_all_healthy
+from fairlead_testing.controller.process import wait_until
 from fairlead_wire.protocol.assignment import Assignment, Observation, Subject
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.task import TaskState
@@ -39,6 +41,7 @@ class Lab:
     agents: dict[str, FakeAgent] = field(default_factory=dict)
     rebooted: list[str] = field(default_factory=list)
     broken: set[str] = field(default_factory=set)
+    hanging: set[str] = field(default_factory=set)
     seen_actions: set[tuple[str, str]] = field(default_factory=set)
 
     def set_facts(self, name: str, **facts: Any) -> None:
@@ -51,6 +54,8 @@ class Lab:
     def report(self, assignment: Assignment) -> Iterable[Observation]:
         yield from report_all_healthy(assignment)
         for action in assignment.actions:
+            if assignment.node in self.hanging:
+                continue
             if assignment.node in self.broken:
                 yield Observation(Subject.ACTION, action.kind.value, action.digest, TaskState.FAILED, "Access denied")
                 continue
@@ -220,6 +225,19 @@ def test_node_that_forbids_reboots_is_skipped_and_reported_until_it_is_rebooted(
     lab.set_facts("web-1", reboot_required=True)
     lab.run_round(6)
     assert (lab.list_kinds(), lab.find_concern()) == ([STARTED, INCOMPLETE, COMPLETE], "")
+
+
+def test_rollout_status_shows_the_deadline_of_a_hanging_reboot(lab: Lab) -> None:
+    def read_deadline() -> Any:
+        operation = json.loads(lab.fairlead("rollout", "status", "lab", "-o", "json").out)["operation"]
+        return (operation["rolling"] or {}).get("wave_deadline") or {}
+
+    lab.hanging.add("lab-1")
+    lab.controller.server.ahead = 2.5 * HOUR
+    lab.controller.do(RebootWindows(lab.controller.server.deps).run_round())
+    wait_until(lambda: read_deadline().get("stage") == "work")
+    expires_at = datetime.fromisoformat(read_deadline()["expire_time"]).astimezone()
+    assert f"{expires_at:%H:%M:%S}" in lab.fairlead("rollout", "status", "lab").out
 
 
 def test_failed_reboot_is_an_error_and_starts_no_wave_after_the_window(lab: Lab) -> None:

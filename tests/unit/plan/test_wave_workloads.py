@@ -5,6 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from fairlead.api.v1 import operations_pb2
+from fairlead_cli.render.phases import format_wave_deadline
+from fairlead_controller.api.views.phases import add_rolling_phases
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.rolling_operation import RebootSettings, WaveStage
 from fairlead_controller.plan.catalog import CONTAINERD, KUBELET
@@ -21,6 +24,7 @@ from fairlead_controller.plan.operations.reboot import cancel_reboot, start_rebo
 from fairlead_controller.reconcile import transitions
 from fairlead_testing.agent.fake_host import READY_PODS
 from fairlead_testing.planner.rolling_world import NEW_VERSION, OLD_VERSION, build_rolling_world
+from fairlead_wire.display.formatting import format_local_time, to_epoch_seconds
 from fairlead_wire.kubernetes.annotations import get_object_policy
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.object_targets import WorkloadReadiness
@@ -98,6 +102,25 @@ def test_next_wave_waits_until_the_workloads_are_ready_again(start):
 def test_last_wave_waits_too():
     world = start_and_block(lambda world: world.reboot("lab-3"))
     assert list_stages(world) == {"lab-3": WaveStage.RECOVER}
+
+
+@pytest.mark.parametrize(("slow", "extension"), [((), 0), (("id-lab-2",), 0), (("id-lab-1",), 3600)])
+def test_reported_deadline_is_when_the_operation_stops(slow, extension):
+    world = start_and_block()
+    state = world.snapshot()
+    state = replace(state, fleet=replace(state.fleet, slow=frozenset(slow)))
+    operation = add_rolling_phases(operations_pb2.Operation(), state)
+    deadline = operation.rolling.wave_deadline
+    expires_at = to_epoch_seconds(deadline.expire_time)
+    assert (deadline.node, deadline.stage, deadline.extension_seconds) == ("lab-1", "recover", extension)
+    assert not find_wave_failure(state, world.rolling, expires_at - 1)
+    text = format_wave_deadline(operation)
+    assert format_local_time(deadline.expire_time) in text
+    assert ("lab-1" in text) == bool(extension)
+
+    stopped = replace(state, cluster=lifecycle.advance(state, "", expires_at))
+    assert stopped.cluster.rolling.error
+    assert not format_wave_deadline(add_rolling_phases(operations_pb2.Operation(), stopped))
 
 
 def test_overdue_workload_stops_the_operation_until_it_is_skipped():

@@ -6,9 +6,11 @@ from collections.abc import Collection, Iterable
 
 from fairlead.api.v1 import operations_pb2
 from fairlead_controller.api.resource_names import OPERATIONS, SNAPSHOTS, format_resource_name
+from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.cluster_state import ClusterState
 from fairlead_controller.model.rolling_operation import RollingOperation
 from fairlead_controller.plan.operations import progress as rolling_progress
+from fairlead_controller.plan.operations.node_waves import find_stage_deadline
 from fairlead_controller.plan.operations.restore import progress
 from fairlead_controller.plan.operations.upgrade import get_newest_snapshot
 from fairlead_controller.plan.rolling_tables import awaits_approval, can_undo, is_paused_by_user
@@ -52,6 +54,18 @@ def _build_rolling_details(state: ClusterState, rolling: RollingOperation) -> op
         next_step=rolling_progress.describe_next_step(state.cluster, rolling),
         keys=rolling.rotation.keys,
         undoing=rolling.rotation.is_undo,
+        wave_deadline=_build_wave_deadline(state, rolling),
+    )
+
+
+def _build_wave_deadline(state: ClusterState, rolling: RollingOperation) -> operations_pb2.WaveDeadline | None:
+    if (deadline := find_stage_deadline(state, rolling)) is None:
+        return None
+    return operations_pb2.WaveDeadline(
+        node=deadline.node,
+        stage=deadline.stage.value,
+        expire_time=to_timestamp(deadline.expires_at),
+        extension_seconds=deadline.extension_seconds,
     )
 
 

@@ -60,6 +60,16 @@ class _StageStatus:
     next_stage: WaveStage | None
 
 
+@dataclass(frozen=True)
+class StageDeadline:
+    """The Unix time by which a node must complete its stage. It includes `extension_seconds` for a slow node."""
+
+    node: str
+    stage: WaveStage
+    expires_at: float
+    extension_seconds: int
+
+
 def list_wave_waits(state: ClusterState, rolling: RollingOperation) -> Iterator[str]:
     """Yield what the current wave or the start of the next one waits for, or nothing after the last wave."""
     for entry, node in _list_wave_nodes(state, rolling):
@@ -214,14 +224,29 @@ def get_wave_deadline(state: ClusterState, now: float) -> float:
     return min((deadline for deadline in deadlines if deadline > now), default=inf)
 
 
+def find_stage_deadline(state: ClusterState, rolling: RollingOperation) -> StageDeadline | None:
+    """Return the earliest deadline at which the wave stops the operation, or None if no time limit is running."""
+    deadlines = []
+    for entry, node in _list_wave_nodes(state, rolling):
+        if _can_time_out(state, rolling, entry) and not rolling.error:
+            seconds, extension = _get_stage_limit(state, rolling, entry)
+            deadlines.append(StageDeadline(node.node.name, entry.stage, entry.since + seconds + extension, extension))
+    return min(deadlines, key=lambda deadline: deadline.expires_at, default=None)
+
+
 def _get_stage_seconds(state: ClusterState, rolling: RollingOperation, entry: WaveNode) -> int:
-    """Return the time limit of a node's stage. The user's drain timeout also applies to a slow node."""
+    return sum(_get_stage_limit(state, rolling, entry))
+
+
+def _get_stage_limit(state: ClusterState, rolling: RollingOperation, entry: WaveNode) -> tuple[int, int]:
+    """Return the seconds that a node's stage may take, and the extension for a slow node. A drain timeout has none."""
     if _awaits_optional_baseline(rolling, entry):
-        return UNDRAINED_RECORD_SECONDS
+        return UNDRAINED_RECORD_SECONDS, 0
     if entry.stage in _PREPARATIONS and (drain_seconds := get_drain_seconds(state, rolling)):
-        return drain_seconds
+        return drain_seconds, 0
     seconds = WORKLOAD_TIMEOUT_SECONDS if entry.stage is WaveStage.RECOVER else RETURN_TIMEOUT_SECONDS
-    return int(extend_timeout(seconds)) if entry.node_id in state.fleet.slow else seconds
+    extension = int(extend_timeout(seconds)) - seconds if entry.node_id in state.fleet.slow else 0
+    return seconds, extension
 
 
 def _list_wave_nodes(state: ClusterState, rolling: RollingOperation) -> list[tuple[WaveNode, NodeDiff]]:

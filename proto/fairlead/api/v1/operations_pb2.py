@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/api/v1/operations.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"r\n\x04Step\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x11\n\tcomponent\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12)\n\x05since\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"d\n\x0eOperationPhase\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x15\n\rcan_roll_back\x18\x05 \x01(\x08\"\x8d\x01\n\x0eRestoreDetails\x12\x10\n\x08snapshot\x18\x01 \x01(\t\x12\x15\n\rundo_snapshot\x18\x02 \x01(\t\x12\x0f\n\x07members\x18\x03 \x03(\t\x12\x12\n\nlost_nodes\x18\x04 \x03(\t\x12\x1b\n\x13\x61waits_confirmation\x18\x05 \x01(\x08\x12\x10\n\x08\x66indings\x18\x06 \x03(\t\"\x92\x02\n\x0eRollingDetails\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_version\x18\x02 \x01(\t\x12\x12\n\nto_version\x18\x03 \x01(\t\x12\x10\n\x08snapshot\x18\x04 \x01(\t\x12\x10\n\x08\x63\x61n_undo\x18\x05 \x01(\x08\x12\x0e\n\x06paused\x18\x06 \x01(\x08\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x0c\n\x04wave\x18\x08 \x03(\t\x12\x11\n\tnext_step\x18\t \x01(\t\x12\x0c\n\x04keys\x18\n \x03(\t\x12\x0f\n\x07undoing\x18\x0b \x01(\x08\x12\x17\n\x0f\x61waits_approval\x18\x0c \x01(\x08\x12\x0f\n\x07on_hold\x18\r \x01(\x08\x12\x1b\n\x13has_pending_changes\x18\x0e \x01(\x08\"E\n\rAutomaticUndo\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x11\n\toperation\x18\x02 \x01(\t\x12\x0f\n\x07refusal\x18\x03 \x01(\t\"\xa5\x04\n\tOperation\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12,\n\x04kind\x18\x03 \x01(\x0e\x32\x1e.fairlead.api.v1.OperationKind\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12.\n\x05state\x18\x05 \x01(\x0e\x32\x1f.fairlead.api.v1.OperationState\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12$\n\x05steps\x18\x07 \x03(\x0b\x32\x15.fairlead.api.v1.Step\x12/\n\x0b\x63reate_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nd_time\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tprincipal\x18\n \x01(\t\x12\x0c\n\x04node\x18\x0b \x01(\t\x12\x11\n\tsuccessor\x18\x0c \x01(\t\x12/\n\x06phases\x18\r \x03(\x0b\x32\x1f.fairlead.api.v1.OperationPhase\x12\x30\n\x07restore\x18\x0e \x01(\x0b\x32\x1f.fairlead.api.v1.RestoreDetails\x12\x30\n\x07rolling\x18\x0f \x01(\x0b\x32\x1f.fairlead.api.v1.RollingDetails\x12,\n\x04undo\x18\x10 \x01(\x0b\x32\x1e.fairlead.api.v1.AutomaticUndo\"#\n\x13GetOperationRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"E\n\x14GetOperationResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"\x7f\n\x15ListOperationsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12.\n\x05state\x18\x04 \x01(\x0e\x32\x1f.fairlead.api.v1.OperationState\"a\n\x16ListOperationsResponse\x12.\n\noperations\x18\x01 \x03(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"%\n\x15WatchOperationRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"G\n\x16WatchOperationResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"\x8b\x01\n\x08\x41\x63tivity\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\r\n\x05phase\x18\x04 \x01(\t\x12\x12\n\nneeds_user\x18\x05 \x01(\x08\x12\r\n\x05nodes\x18\x06 \x03(\t\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tnext_step\x18\x08 \x01(\t\"\'\n\x14GetActivitiesRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"F\n\x15GetActivitiesResponse\x12-\n\nactivities\x18\x01 \x03(\x0b\x32\x19.fairlead.api.v1.Activity*\xd2\x01\n\rOperationKind\x12\x1e\n\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14OPERATION_KIND_APPLY\x10\x01\x12\x19\n\x15OPERATION_KIND_DELETE\x10\x02\x12\x1a\n\x16OPERATION_KIND_RESTORE\x10\x03\x12\x1a\n\x16OPERATION_KIND_RECOVER\x10\x04\x12\x19\n\x15OPERATION_KIND_REBOOT\x10\x05\x12\x19\n\x15OPERATION_KIND_ROTATE\x10\x06*\xa9\x01\n\x0eOperationState\x12\x1f\n\x1bOPERATION_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17OPERATION_STATE_RUNNING\x10\x01\x12\x1d\n\x19OPERATION_STATE_SUCCEEDED\x10\x02\x12\x1a\n\x16OPERATION_STATE_FAILED\x10\x03\x12\x1e\n\x1aOPERATION_STATE_SUPERSEDED\x10\x04\x32\x97\x03\n\x10OperationService\x12[\n\x0cGetOperation\x12$.fairlead.api.v1.GetOperationRequest\x1a%.fairlead.api.v1.GetOperationResponse\x12\x61\n\x0eListOperations\x12&.fairlead.api.v1.ListOperationsRequest\x1a\'.fairlead.api.v1.ListOperationsResponse\x12\x63\n\x0eWatchOperation\x12&.fairlead.api.v1.WatchOperationRequest\x1a\'.fairlead.api.v1.WatchOperationResponse0\x01\x12^\n\rGetActivities\x12%.fairlead.api.v1.GetActivitiesRequest\x1a&.fairlead.api.v1.GetActivitiesResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n fairlead/api/v1/operations.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"r\n\x04Step\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x11\n\tcomponent\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12)\n\x05since\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"d\n\x0eOperationPhase\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x15\n\rcan_roll_back\x18\x05 \x01(\x08\"\x8d\x01\n\x0eRestoreDetails\x12\x10\n\x08snapshot\x18\x01 \x01(\t\x12\x15\n\rundo_snapshot\x18\x02 \x01(\t\x12\x0f\n\x07members\x18\x03 \x03(\t\x12\x12\n\nlost_nodes\x18\x04 \x03(\t\x12\x1b\n\x13\x61waits_confirmation\x18\x05 \x01(\x08\x12\x10\n\x08\x66indings\x18\x06 \x03(\t\"\xc8\x02\n\x0eRollingDetails\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_version\x18\x02 \x01(\t\x12\x12\n\nto_version\x18\x03 \x01(\t\x12\x10\n\x08snapshot\x18\x04 \x01(\t\x12\x10\n\x08\x63\x61n_undo\x18\x05 \x01(\x08\x12\x0e\n\x06paused\x18\x06 \x01(\x08\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x0c\n\x04wave\x18\x08 \x03(\t\x12\x11\n\tnext_step\x18\t \x01(\t\x12\x0c\n\x04keys\x18\n \x03(\t\x12\x0f\n\x07undoing\x18\x0b \x01(\x08\x12\x17\n\x0f\x61waits_approval\x18\x0c \x01(\x08\x12\x0f\n\x07on_hold\x18\r \x01(\x08\x12\x1b\n\x13has_pending_changes\x18\x0e \x01(\x08\x12\x34\n\rwave_deadline\x18\x0f \x01(\x0b\x32\x1d.fairlead.api.v1.WaveDeadline\"w\n\x0cWaveDeadline\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\r\n\x05stage\x18\x02 \x01(\t\x12/\n\x0b\x65xpire_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x19\n\x11\x65xtension_seconds\x18\x04 \x01(\x05\"E\n\rAutomaticUndo\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x11\n\toperation\x18\x02 \x01(\t\x12\x0f\n\x07refusal\x18\x03 \x01(\t\"\xa5\x04\n\tOperation\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12,\n\x04kind\x18\x03 \x01(\x0e\x32\x1e.fairlead.api.v1.OperationKind\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12.\n\x05state\x18\x05 \x01(\x0e\x32\x1f.fairlead.api.v1.OperationState\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12$\n\x05steps\x18\x07 \x03(\x0b\x32\x15.fairlead.api.v1.Step\x12/\n\x0b\x63reate_time\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nd_time\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tprincipal\x18\n \x01(\t\x12\x0c\n\x04node\x18\x0b \x01(\t\x12\x11\n\tsuccessor\x18\x0c \x01(\t\x12/\n\x06phases\x18\r \x03(\x0b\x32\x1f.fairlead.api.v1.OperationPhase\x12\x30\n\x07restore\x18\x0e \x01(\x0b\x32\x1f.fairlead.api.v1.RestoreDetails\x12\x30\n\x07rolling\x18\x0f \x01(\x0b\x32\x1f.fairlead.api.v1.RollingDetails\x12,\n\x04undo\x18\x10 \x01(\x0b\x32\x1e.fairlead.api.v1.AutomaticUndo\"#\n\x13GetOperationRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"E\n\x14GetOperationResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"\x7f\n\x15ListOperationsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12.\n\x05state\x18\x04 \x01(\x0e\x32\x1f.fairlead.api.v1.OperationState\"a\n\x16ListOperationsResponse\x12.\n\noperations\x18\x01 \x03(\x0b\x32\x1a.fairlead.api.v1.Operation\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"%\n\x15WatchOperationRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"G\n\x16WatchOperationResponse\x12-\n\toperation\x18\x01 \x01(\x0b\x32\x1a.fairlead.api.v1.Operation\"\x8b\x01\n\x08\x41\x63tivity\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\r\n\x05phase\x18\x04 \x01(\t\x12\x12\n\nneeds_user\x18\x05 \x01(\x08\x12\r\n\x05nodes\x18\x06 \x03(\t\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tnext_step\x18\x08 \x01(\t\"\'\n\x14GetActivitiesRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\"F\n\x15GetActivitiesResponse\x12-\n\nactivities\x18\x01 \x03(\x0b\x32\x19.fairlead.api.v1.Activity*\xd2\x01\n\rOperationKind\x12\x1e\n\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14OPERATION_KIND_APPLY\x10\x01\x12\x19\n\x15OPERATION_KIND_DELETE\x10\x02\x12\x1a\n\x16OPERATION_KIND_RESTORE\x10\x03\x12\x1a\n\x16OPERATION_KIND_RECOVER\x10\x04\x12\x19\n\x15OPERATION_KIND_REBOOT\x10\x05\x12\x19\n\x15OPERATION_KIND_ROTATE\x10\x06*\xa9\x01\n\x0eOperationState\x12\x1f\n\x1bOPERATION_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17OPERATION_STATE_RUNNING\x10\x01\x12\x1d\n\x19OPERATION_STATE_SUCCEEDED\x10\x02\x12\x1a\n\x16OPERATION_STATE_FAILED\x10\x03\x12\x1e\n\x1aOPERATION_STATE_SUPERSEDED\x10\x04\x32\x97\x03\n\x10OperationService\x12[\n\x0cGetOperation\x12$.fairlead.api.v1.GetOperationRequest\x1a%.fairlead.api.v1.GetOperationResponse\x12\x61\n\x0eListOperations\x12&.fairlead.api.v1.ListOperationsRequest\x1a\'.fairlead.api.v1.ListOperationsResponse\x12\x63\n\x0eWatchOperation\x12&.fairlead.api.v1.WatchOperationRequest\x1a\'.fairlead.api.v1.WatchOperationResponse0\x01\x12^\n\rGetActivities\x12%.fairlead.api.v1.GetActivitiesRequest\x1a&.fairlead.api.v1.GetActivitiesResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,10 +33,10 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.operations_
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
-  _globals['_OPERATIONKIND']._serialized_start=2052
-  _globals['_OPERATIONKIND']._serialized_end=2262
-  _globals['_OPERATIONSTATE']._serialized_start=2265
-  _globals['_OPERATIONSTATE']._serialized_end=2434
+  _globals['_OPERATIONKIND']._serialized_start=2227
+  _globals['_OPERATIONKIND']._serialized_end=2437
+  _globals['_OPERATIONSTATE']._serialized_start=2440
+  _globals['_OPERATIONSTATE']._serialized_end=2609
   _globals['_STEP']._serialized_start=86
   _globals['_STEP']._serialized_end=200
   _globals['_OPERATIONPHASE']._serialized_start=202
@@ -44,29 +44,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTOREDETAILS']._serialized_start=305
   _globals['_RESTOREDETAILS']._serialized_end=446
   _globals['_ROLLINGDETAILS']._serialized_start=449
-  _globals['_ROLLINGDETAILS']._serialized_end=723
-  _globals['_AUTOMATICUNDO']._serialized_start=725
-  _globals['_AUTOMATICUNDO']._serialized_end=794
-  _globals['_OPERATION']._serialized_start=797
-  _globals['_OPERATION']._serialized_end=1346
-  _globals['_GETOPERATIONREQUEST']._serialized_start=1348
-  _globals['_GETOPERATIONREQUEST']._serialized_end=1383
-  _globals['_GETOPERATIONRESPONSE']._serialized_start=1385
-  _globals['_GETOPERATIONRESPONSE']._serialized_end=1454
-  _globals['_LISTOPERATIONSREQUEST']._serialized_start=1456
-  _globals['_LISTOPERATIONSREQUEST']._serialized_end=1583
-  _globals['_LISTOPERATIONSRESPONSE']._serialized_start=1585
-  _globals['_LISTOPERATIONSRESPONSE']._serialized_end=1682
-  _globals['_WATCHOPERATIONREQUEST']._serialized_start=1684
-  _globals['_WATCHOPERATIONREQUEST']._serialized_end=1721
-  _globals['_WATCHOPERATIONRESPONSE']._serialized_start=1723
-  _globals['_WATCHOPERATIONRESPONSE']._serialized_end=1794
-  _globals['_ACTIVITY']._serialized_start=1797
-  _globals['_ACTIVITY']._serialized_end=1936
-  _globals['_GETACTIVITIESREQUEST']._serialized_start=1938
-  _globals['_GETACTIVITIESREQUEST']._serialized_end=1977
-  _globals['_GETACTIVITIESRESPONSE']._serialized_start=1979
-  _globals['_GETACTIVITIESRESPONSE']._serialized_end=2049
-  _globals['_OPERATIONSERVICE']._serialized_start=2437
-  _globals['_OPERATIONSERVICE']._serialized_end=2844
+  _globals['_ROLLINGDETAILS']._serialized_end=777
+  _globals['_WAVEDEADLINE']._serialized_start=779
+  _globals['_WAVEDEADLINE']._serialized_end=898
+  _globals['_AUTOMATICUNDO']._serialized_start=900
+  _globals['_AUTOMATICUNDO']._serialized_end=969
+  _globals['_OPERATION']._serialized_start=972
+  _globals['_OPERATION']._serialized_end=1521
+  _globals['_GETOPERATIONREQUEST']._serialized_start=1523
+  _globals['_GETOPERATIONREQUEST']._serialized_end=1558
+  _globals['_GETOPERATIONRESPONSE']._serialized_start=1560
+  _globals['_GETOPERATIONRESPONSE']._serialized_end=1629
+  _globals['_LISTOPERATIONSREQUEST']._serialized_start=1631
+  _globals['_LISTOPERATIONSREQUEST']._serialized_end=1758
+  _globals['_LISTOPERATIONSRESPONSE']._serialized_start=1760
+  _globals['_LISTOPERATIONSRESPONSE']._serialized_end=1857
+  _globals['_WATCHOPERATIONREQUEST']._serialized_start=1859
+  _globals['_WATCHOPERATIONREQUEST']._serialized_end=1896
+  _globals['_WATCHOPERATIONRESPONSE']._serialized_start=1898
+  _globals['_WATCHOPERATIONRESPONSE']._serialized_end=1969
+  _globals['_ACTIVITY']._serialized_start=1972
+  _globals['_ACTIVITY']._serialized_end=2111
+  _globals['_GETACTIVITIESREQUEST']._serialized_start=2113
+  _globals['_GETACTIVITIESREQUEST']._serialized_end=2152
+  _globals['_GETACTIVITIESRESPONSE']._serialized_start=2154
+  _globals['_GETACTIVITIESRESPONSE']._serialized_end=2224
+  _globals['_OPERATIONSERVICE']._serialized_start=2612
+  _globals['_OPERATIONSERVICE']._serialized_end=3019
 # @@protoc_insertion_point(module_scope)

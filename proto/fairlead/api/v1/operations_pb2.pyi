@@ -238,6 +238,7 @@ class RollingDetails(_message.Message):
     AWAITS_APPROVAL_FIELD_NUMBER: _builtins.int
     ON_HOLD_FIELD_NUMBER: _builtins.int
     HAS_PENDING_CHANGES_FIELD_NUMBER: _builtins.int
+    WAVE_DEADLINE_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """The type of the operation: `upgrade`, `rollback`, `reboot` or `rotation`. Later versions can add types."""
     from_version: _builtins.str
@@ -270,6 +271,10 @@ class RollingDetails(_message.Message):
     def keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The CAs and keys that a rotation replaces: `cluster`, `etcd`, `front-proxy`, `service-account` or `encryption`."""
 
+    @_builtins.property
+    def wave_deadline(self) -> Global___WaveDeadline:
+        """The next time limit of the current wave. Unset if no limit is running, and for controllers older than 0.6.0."""
+
     def __init__(
         self,
         *,
@@ -287,14 +292,51 @@ class RollingDetails(_message.Message):
         awaits_approval: _builtins.bool = ...,
         on_hold: _builtins.bool = ...,
         has_pending_changes: _builtins.bool = ...,
+        wave_deadline: Global___WaveDeadline | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["wave_deadline", b"wave_deadline"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_approval", b"awaits_approval", "can_undo", b"can_undo", "error", b"error", "from_version", b"from_version", "has_pending_changes", b"has_pending_changes", "keys", b"keys", "kind", b"kind", "next_step", b"next_step", "on_hold", b"on_hold", "paused", b"paused", "snapshot", b"snapshot", "to_version", b"to_version", "undoing", b"undoing", "wave", b"wave"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_approval", b"awaits_approval", "can_undo", b"can_undo", "error", b"error", "from_version", b"from_version", "has_pending_changes", b"has_pending_changes", "keys", b"keys", "kind", b"kind", "next_step", b"next_step", "on_hold", b"on_hold", "paused", b"paused", "snapshot", b"snapshot", "to_version", b"to_version", "undoing", b"undoing", "wave", b"wave", "wave_deadline", b"wave_deadline"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RollingDetails: _TypeAlias = RollingDetails  # noqa: Y015
+
+@_typing.final
+class WaveDeadline(_message.Message):
+    """The time at which an operation stops, unless a node of its wave has completed its stage."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    STAGE_FIELD_NUMBER: _builtins.int
+    EXPIRE_TIME_FIELD_NUMBER: _builtins.int
+    EXTENSION_SECONDS_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """The name of the node. If the nodes of a wave have different deadlines, this node has the earliest."""
+    stage: _builtins.str
+    """The stage of the node: `record`, `drain`, `work`, `uncordon` or `recover`. Later versions can add stages."""
+    extension_seconds: _builtins.int
+    """The seconds that were added because the node is slow. The extension ends when the node is no longer slow."""
+    @_builtins.property
+    def expire_time(self) -> _timestamp_pb2.Timestamp:
+        """The deadline, including any extension."""
+
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        stage: _builtins.str = ...,
+        expire_time: _timestamp_pb2.Timestamp | None = ...,
+        extension_seconds: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time", "extension_seconds", b"extension_seconds", "node", b"node", "stage", b"stage"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WaveDeadline: _TypeAlias = WaveDeadline  # noqa: Y015
 
 @_typing.final
 class AutomaticUndo(_message.Message):
