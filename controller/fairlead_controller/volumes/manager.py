@@ -341,10 +341,14 @@ class VolumeManager:
         if is_restoring(cluster):  # the restore can bind a released directory again
             previous = replace(previous, listed_at=0.0)
             self._listings[cluster.name] = previous
+        before = self._usage.list_directories(cluster.name)
         try:
             listing = await self._usage.run_round(cluster, previous)
         except FairleadError as error:  # the next round tries again
             listing = replace(previous, cluster_error=str(error))
+        surveyed = self._surveys.get(cluster.name)
+        if surveyed and survey.has_lost_directory(previous.volumes, before, self._usage.list_directories(cluster.name)):
+            surveyed.interval = 0.0
         # A planner can have stored a newer listing, from which it plans.
         if listing and self._listings.get(cluster.name) is previous:
             self._listings[cluster.name] = replace(listing, bucket_error=previous.bucket_error)

@@ -1,7 +1,8 @@
 """Compares the disks with the PersistentVolumes and the stored operations, and repairs what needs no decision.
 
 A survey runs after the controller's start, a node's return, an etcd restore and a volume operation, and otherwise every
-hour. A confirmation or an undo also runs one if no copy is known.
+hour. A survey also runs when a volume's directory disappears from the measured sizes. A confirmation or an undo runs
+one if no copy is known.
 
 A survey deletes nothing, and never touches a directory that a claim is bound to.
 
@@ -25,6 +26,7 @@ from fairlead_controller.model.backups.volumes import (
     VolumeOperation,
 )
 from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
+from fairlead_controller.model.volume_usage import VolumeDirectory
 from fairlead_controller.plan.operations.volume_locations import (
     Newest,
     compute_next_generation,
@@ -69,6 +71,14 @@ def may_have_volumes(cluster: Cluster, listing: VolumeInventory) -> bool:
     """Return whether a cluster runs a storage add-on, or has kept volumes from one."""
     is_enabled = not get_enabled_addons(cluster).isdisjoint((LOCAL_STORAGE, SHARED_STORAGE))
     return (is_enabled or bool(listing.volumes)) and cluster.phase is ClusterPhase.ACTIVE
+
+
+def has_lost_directory(
+    volumes: Iterable[Volume], before: Iterable[VolumeDirectory], after: Iterable[VolumeDirectory]
+) -> bool:
+    """Return whether a volume's directory has disappeared between two measurements, as when its disk is unmounted."""
+    lost = {(item.node, item.path) for item in before} - {(item.node, item.path) for item in after}
+    return any((volume.node, volume.path) in lost for volume in volumes)
 
 
 def list_changes(operations: Iterable[VolumeOperation]) -> list[VolumeOperation]:

@@ -32,7 +32,8 @@ from fairlead_wire.protocol.volumes import MAX_MEASURED_DIRECTORIES, is_measured
 INTERVAL_SECONDS = 55.0
 """Just under two rounds of the volume manager."""
 IDLE_INTERVAL_SECONDS = 300.0
-"""The interval for a node without volumes."""
+"""The interval for a node without volumes in a large cluster. It delays the first size of that node's first volume."""
+MAX_SMALL_CLUSTER_NODES = 20
 LISTING_SECONDS = 300.0
 BINDING_SECONDS = 60.0
 """The provisioner creates a directory before its PersistentVolume, so the claims are listed again this much later."""
@@ -85,7 +86,7 @@ class VolumeUsageMonitor:
         self._reports[cluster.name] = reports
         nodes_with_volumes = {volume.node for volume in listing.volumes}
         limits = list_size_limits(cluster, listing)
-        awaits_volumes = may_limit_sizes(cluster)  # a new volume is unlimited until its node has reported it
+        awaits_volumes = _needs_prompt_sizes(cluster, len(member_ids))
         slots = asyncio.Semaphore(MAX_CONCURRENT_NODES)
 
         async def update(node: Node, shared_root: str) -> None:
@@ -138,6 +139,11 @@ class VolumeUsageMonitor:
             directories |= {path: item for path, item in known.items() if path not in directories}
         kept = tuple(directories.values())[:MAX_MEASURED_DIRECTORIES]
         return replace(report, directories=kept, is_complete=not result.is_incomplete)
+
+
+def _needs_prompt_sizes(cluster: Cluster, node_count: int) -> bool:
+    """Return whether to query idle nodes as often as others. A new volume is unlimited until its node reports it."""
+    return may_limit_sizes(cluster) or node_count <= MAX_SMALL_CLUSTER_NODES
 
 
 def _parse_directories(

@@ -16,7 +16,7 @@ from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan.status import volume_usage
-from fairlead_controller.volumes import usage
+from fairlead_controller.volumes import survey, usage
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.manager import VolumeManager
 from fairlead_testing.controller.fake_agent import FakeAgent
@@ -151,6 +151,33 @@ def test_sizes_outlast_a_failure_and_a_restart_but_not_a_deletion(world, fairlea
     world.replacement = None
     shutil.rmtree(tmp_path / "host" / RELEASED)
     assert list_claims() == [CLAIM]
+
+
+@pytest.mark.parametrize(("path", "is_due"), [(BOUND, True), (RELEASED, False)])
+def test_lost_directory_of_a_claim_makes_a_survey_due(world, monkeypatch, tmp_path, path, is_due):
+    monkeypatch.setattr(usage, "INTERVAL_SECONDS", 0)
+    monkeypatch.setattr(VolumeManager, "_survey_disks", lambda *_: resolve(None))
+    latest = survey.Survey([], frozenset(), "", 0.0)
+    world.beside.server.deps.volumes._surveys[world.cluster.name] = latest
+    world.measure()
+    shutil.rmtree(tmp_path / "host" / path)
+    world.measure()
+    assert (latest.interval == 0) == is_due
+
+
+@pytest.mark.parametrize(("small_cluster_nodes", "requests"), [(1, 2), (0, 1)])
+def test_node_without_volumes_is_measured_less_often_only_in_a_large_cluster(
+    world, fairlead, monkeypatch, small_cluster_nodes, requests
+):
+    monkeypatch.setattr(usage, "INTERVAL_SECONDS", 0)
+    monkeypatch.setattr(usage, "MAX_SMALL_CLUSTER_NODES", small_cluster_nodes)
+    monkeypatch.setattr(usage.VolumeUsageMonitor, "_list_roots", lambda *_: ["/volumes"])
+    world.objects.clear()
+    assert fairlead("volume", "ls").code == 0
+    world.replacement = session_pb2.InstructionResult(measured_volumes={})
+    world.measure()
+    world.measure()
+    assert len(world.requests) == requests
 
 
 def test_older_agent_gets_no_instruction_and_keeps_its_warning(beside, monkeypatch, fairlead, spec, tmp_path):
