@@ -88,7 +88,7 @@ def _select_by_count(cluster: Cluster) -> Cluster:
 def _build_refusal(message: str) -> Refused:
     return Refused(
         message,
-        "Add a server with `fairlead node token create`, or choose a replacement with `--with NODE`. Run `fairlead "
+        "Add a server with `fairlead node add HOST`, or choose a replacement with `--with NODE`. Run `fairlead "
         "node ls` to list nodes.",
         reason=Reason.NODES_LACKING,
     )

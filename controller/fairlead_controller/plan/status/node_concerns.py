@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from math import inf
 
 from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.formatting import choose_verb, join_names
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_controller.plan.placement.nodes import place_nodes
+from fairlead_controller.plan.placement.vanished_nodes import GRACE_SECONDS, select_vanished
 from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts, HealthFacts
 from fairlead_controller.plan.status.quorum_loss import describe_fault_tolerance
 from fairlead_controller.plan.status.unreachable_advice import advise_on_unreachable
@@ -21,6 +24,10 @@ UNREACHABLE_REMEDY = (
     "Check that the server is running, then run `docker logs fairlead-agent` on it. "
     "If the agent has exited, run `docker start fairlead-agent`."
 )
+AUTOSCALED_REMEDY = (
+    f"Fairlead forgets an autoscaled node after about {GRACE_SECONDS / 60:.0f} minutes, unless it has volumes or a "
+    "running kubelet. If the server still exists, run `docker logs fairlead-agent` on it."
+)
 CONFIRM_REMEDY = "Review the restore with `fairlead fleet show`, then run `fairlead fleet confirm`."
 
 
@@ -31,12 +38,37 @@ def check_placement(facts: HealthFacts) -> Iterator[Concern]:
 
 
 def check_reachable(facts: HealthFacts) -> Iterator[Concern]:
-    """Report the nodes of a cluster whose agents are not connected."""
-    state = facts.state
-    fleet = state.fleet
+    """Report the nodes of a cluster whose agents are not connected.
+
+    The nodes that an autoscaler has probably deleted have their own concern, because they need no action.
+    """
+    fleet = facts.state.fleet
     nodes = [node for node in facts.nodes if node.id not in fleet.reachable and node.id not in fleet.observed_only]
     if not nodes:
         return
+    scaled_down_ids = _find_scaled_down_ids(facts)
+    if failed := [node for node in nodes if node.id not in scaled_down_ids]:
+        yield _build_unreachable_concern(facts, failed, is_scaled_down=False)
+    if scaled_down := [node for node in nodes if node.id in scaled_down_ids]:
+        yield _build_unreachable_concern(facts, scaled_down, is_scaled_down=True)
+
+
+def _find_scaled_down_ids(facts: HealthFacts) -> set[str]:
+    """Return the IDs of the nodes that Fairlead will try to forget automatically if they stay unreachable."""
+    fleet = facts.state.fleet
+    if fleet.unconfirmed:
+        return set()
+    nodes = [node for node in fleet.nodes if not node.revoked]
+    connected = fleet.reachable | fleet.observed_only
+    silent_since = {
+        node.id: facts.last_seen.get(node.id) or node.enrolled_at for node in nodes if node.id not in connected
+    }
+    control_plane_ids = {claim.node_id for claim in fleet.claims if claim.role is NodeRole.CONTROL_PLANE}
+    return {node.id for node in select_vanished(nodes, silent_since, now=inf)} - control_plane_ids
+
+
+def _build_unreachable_concern(facts: HealthFacts, nodes: Sequence[Node], is_scaled_down: bool) -> Concern:
+    state = facts.state
     names = tuple(node.name for node in nodes)
     reason = (
         f"{join_names(names)} {choose_verb(names)} unreachable, so Fairlead cannot monitor or update "
@@ -44,11 +76,12 @@ def check_reachable(facts: HealthFacts) -> Iterator[Concern]:
     )
     advice = advise_on_unreachable(state, nodes, facts.backups.snapshots)
     tolerance = "" if is_running(state.cluster) else describe_fault_tolerance(state, names)
-    yield Concern(
+    remedy = AUTOSCALED_REMEDY if is_scaled_down else UNREACHABLE_REMEDY
+    return Concern(
         names,
         NODE,
         f"{reason} {tolerance}".rstrip(),
-        cure=f"{UNREACHABLE_REMEDY} {advice}".rstrip(),
+        cure=f"{remedy} {advice}".rstrip(),
         since=min(facts.last_seen.get(node.id, 0.0) for node in nodes),
         may_forget=not advice,
     )

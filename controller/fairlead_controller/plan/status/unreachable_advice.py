@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fairlead_controller.model.addons import LOCAL_STORAGE, get_enabled_addons
 from fairlead_controller.model.backups.snapshot import SnapshotRecord
 from fairlead_controller.model.cluster_state import ClusterPhase, ClusterState
+from fairlead_controller.model.labels import AUTOSCALED_LABEL
 from fairlead_controller.model.node import Node, NodeRecovery, NodeRole
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.plan.operations.restore.progress import is_running
@@ -63,7 +65,24 @@ def _advise_on_replacement(state: ClusterState, names: Sequence[str]) -> str:
     if not quorum.get_healthy_member_ids(state):
         return ""
     commands = " and ".join(f"`fairlead node replace {name}`" for name in names)
-    return f"If a control plane node is permanently lost, run {commands}."
+    option = f"--cluster {state.cluster.name}"
+    step = f"run {commands}"
+    if _count_successors(state) < len(names):
+        step = f"add a server with `fairlead node add HOST {option}`, and then {step}"
+    advice = f"If a control plane node is permanently lost, {step}."
+    if LOCAL_STORAGE in get_enabled_addons(state.cluster):
+        advice += f" Afterward, restore its local volumes with `fairlead volume restore --missing {option}`."
+    return advice
+
+
+def _count_successors(state: ClusterState) -> int:
+    """Return the number of free nodes and of the cluster's workers that could become a control plane node."""
+    fleet = state.fleet
+    is_spare = {
+        claim.node_id: claim.cluster == state.cluster.name and claim.role is NodeRole.WORKER for claim in fleet.claims
+    }
+    spare = (node for node in fleet.nodes if node.id in fleet.reachable and is_spare.get(node.id, True))
+    return sum(not (node.lost or node.leaves or node.get_label(AUTOSCALED_LABEL)) for node in spare)
 
 
 def _advise_on_restore(cluster: str, snapshot: SnapshotRecord | None) -> str:
