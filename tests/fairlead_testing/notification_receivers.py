@@ -8,6 +8,7 @@ import json
 import socketserver
 import threading
 import time
+from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -15,6 +16,7 @@ from http.server import BaseHTTPRequestHandler
 
 SECRET = "only-in-tests"
 """A part of each URL that must not appear anywhere else."""
+FORMER_ADDRESS = "former@example.test"
 
 
 @dataclass(frozen=True)
@@ -28,13 +30,16 @@ class Received:
 
     @property
     def label(self) -> str:
-        """The type in the title: Failure, Warning, Advice, Resolved or Test."""
+        """The type in the title: such as Failure, Warning or Resolved."""
         return self.title.partition("] ")[2].partition(":")[0]
 
 
 @dataclass
 class Receivers:
-    """The URLs of both servers, and what they have received. The webhook responds with `status`."""
+    """The URLs of both servers, and what they have received. The webhook responds with `status`.
+
+    A path that starts with /301/ or /308/ redirects to the rest of the path. The SMTP server rejects `FORMER_ADDRESS`.
+    """
 
     smtp_url: str = ""
     webhook_url: str = ""
@@ -43,6 +48,12 @@ class Receivers:
     emails: list[Received] = field(default_factory=list)
     posts: list[Received] = field(default_factory=list)
     heartbeats: int = 0
+    logins: list[tuple[str, ...]] = field(default_factory=list)
+    paths: list[str] = field(default_factory=list)
+    delay_seconds: float = 0.0
+
+
+_SMTP_REPLIES = {b"EHLO": b"250-test\r\n250 AUTH PLAIN\r\n", b"AUTH": b"235 ok\r\n", b"QUIT": b"221 bye\r\n"}
 
 
 class _Server(socketserver.ThreadingTCPServer):
@@ -61,7 +72,10 @@ class _SmtpHandler(socketserver.StreamRequestHandler):
             if command == b"DATA":
                 self.wfile.write(b"354 continue\r\n")
                 self._read_message()
-            self.wfile.write(b"221 bye\r\n" if command == b"QUIT" else b"250 ok\r\n")
+            if command == b"AUTH":
+                self.server.receivers.logins.append(tuple(b64decode(line.split()[2]).decode().split("\0")[1:]))
+            is_rejected = command == b"RCPT" and FORMER_ADDRESS.encode() in line
+            self.wfile.write(b"550 unknown\r\n" if is_rejected else _SMTP_REPLIES.get(command, b"250 ok\r\n"))
 
     def _read_message(self) -> None:
         lines = []
@@ -84,8 +98,16 @@ class _WebhookHandler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         content = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if self.path.startswith(("/301/", "/308/")):
+            self.send_response(int(self.path[1:4]))
+            self.send_header("Location", self.path[4:])
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+            return
+        self.server.receivers.paths.append(self.path)
         if self.server.receivers.status == 200:
             self.server.receivers.posts.append(Received(time.time(), content["title"], content["message"]))
+        time.sleep(self.server.receivers.delay_seconds)
         self._respond()
 
     def _respond(self) -> None:

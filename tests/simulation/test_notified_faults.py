@@ -68,6 +68,7 @@ def test_lost_servers_cause_one_message_across_a_controller_restart(tmp_path, se
         await scenario.fleet.advance_time(180)
         assert [item.kind for item in sent] == [MessageKind.FAILURE]
         assert all(name in sent[0].title for name in names)
+        assert ("quorum" in sent[0].title) == (count == 2)
         scenario.fleet.controller.kill()
         scenario.fleet.controller.start()
         await scenario.fleet.advance_time(150)

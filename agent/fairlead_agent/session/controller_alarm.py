@@ -18,6 +18,7 @@ import asyncio
 import logging
 import os
 import secrets
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
@@ -48,6 +49,8 @@ KEY_FILE_NAME = "alarm.key"
 INTERVAL_SECONDS = 5.0
 PROBE_AFTER_SECONDS = 20.0
 RETRY_SECONDS = 60.0
+MAX_UNCONFIRMED_ATTEMPTS = 3
+"""A message without a response may have arrived. After this many, the destination counts as notified."""
 CONTAINER_TIMEOUT_SECONDS = 90.0
 EXPIRY_SECONDS = 600.0
 """A running controller that does not renew the alarm for this long no longer uses this node."""
@@ -96,11 +99,13 @@ class ControllerAlarm:
         self._seen_at = monotonic()
         self._unrenewed_since: float | None = None
         self._retry_at = 0.0
+        self._unconfirmed: Counter[str] = Counter()
 
     async def renew(self, request: pb.WatchController) -> pb.WatchControllerResult:
         """Replace the alarm, and return what the controller does not know yet."""
         self._seen_at = self._monotonic()
         self._unrenewed_since = None
+        self._unconfirmed.clear()
         stored = self._stored
         stored.alarm.CopyFrom(request.alarm)
         if abs(self._wall() - stored.renewed_at) >= RENEWAL_PRECISION_SECONDS:
@@ -171,7 +176,10 @@ class ControllerAlarm:
         alarm.CopyFrom(self._stored.alarm)  # a renewal can arrive during the delivery
         names = {item.name: item.url for item in self._list_unsent()}
         proxies = tuple((scheme, url) for scheme, _, url in (entry.partition("=") for entry in alarm.proxies))
-        deliveries = [Delivery(url, MessageKind.FAILURE, alarm.title, alarm.body, proxies) for url in names.values()]
+        deliveries = [
+            Delivery(url, MessageKind.FAILURE, alarm.title, alarm.body, proxies, alarm.alert_id)
+            for url in names.values()
+        ]
         try:
             output = await self._run_sender(alarm.image, deliveries)
         except (HostFailure, RuntimeFailure, TimeoutError) as error:
@@ -182,7 +190,8 @@ class ControllerAlarm:
             return
         report = self._stored.report
         for name, outcome in zip(names, decode_outcomes(output, len(names)), strict=True):
-            if outcome.error:
+            self._unconfirmed[name] += outcome.is_unconfirmed
+            if outcome.error and self._unconfirmed[name] < MAX_UNCONFIRMED_ATTEMPTS:
                 _log.warning("cannot report the loss of the controller to %s: %s", name, outcome.error)
                 continue
             _log.warning("reported the loss of the controller to %s", name)

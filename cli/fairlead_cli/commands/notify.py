@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from fairlead.api.v1 import notifications_pb2 as pb
 from fairlead_cli.commands.access.tokens import parse_duration
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.render.plain_values import to_plain
@@ -30,10 +32,11 @@ app = create_group_app("notify", "Send alerts to email, Slack, Telegram, ntfy or
     "add",
     epilog=format_examples(
         "fairlead notify add - < url.txt   # keeps the URL out of the shell's history",
-        "fairlead notify add 'mailtos://USER:PASSWORD@smtp.example.com?from=fleet@example.com&to=ops@example.com'",
+        "fairlead notify add 'mailtos://fleet@example.com:PASSWORD@smtp.example.com?to=ops@example.com'",
         "fairlead notify add https://hooks.slack.com/services/T000/B000/TOKEN --name slack",
         "fairlead notify add tgram://BOT_TOKEN/CHAT_ID",
         "fairlead notify add ntfys://ntfy.sh/TOPIC",
+        "fairlead notify add ntfys://ntfy.sh/SHOP_TOPIC --tenant shop",
         "fairlead notify add jsons://hooks.example.com/fairlead",
         "fairlead notify add https://hc-ping.com/UUID --heartbeat",
     ),
@@ -50,6 +53,12 @@ def add(
     heartbeat: Annotated[
         bool, typer.Option("--heartbeat", help="Request this HTTP or HTTPS URL every minute, and send no messages.")
     ] = False,
+    tenant: Annotated[
+        str,
+        typer.Option(
+            "--tenant", metavar="[CLUSTER/]TENANT", help="Send only this tenant's concerns. Default: the whole fleet's."
+        ),
+    ] = "",
     skip_test: Annotated[bool, typer.Option("--skip-test", help="Store the URL without a test message.")] = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
@@ -59,12 +68,23 @@ def add(
     never shown. A heartbeat service alerts you when the requests stop, which covers the loss of all servers.
     """
     secret = read_stream_text(sys.stdin.buffer, "stdin").strip() if url == "-" else url
-    request = pb.AddDestinationRequest(name=_check_name(name), url=secret, heartbeat=heartbeat, skip_test=skip_test)
-    added = run_with_client(
-        context, lambda client: client.call(client.notifications.AddDestination, request, timeout=TEST_TIMEOUT_SECONDS)
-    ).destination
+    request = pb.AddDestinationRequest(
+        name=_check_name(name), url=secret, heartbeat=heartbeat, skip_test=skip_test, tenant=_check_name(tenant)
+    )
+    added = run_with_client(context, partial(_add_destination, request)).destination
     note = "" if skip_test else f" The service accepted a test {'request' if heartbeat else 'message'}."
     print_result(output, to_plain(added), lambda: f"Added destination {added.name}.{note}")
+
+
+async def _add_destination(request: pb.AddDestinationRequest, client: Client) -> pb.AddDestinationResponse:
+    """An older controller would ignore the tenant, and send the whole fleet's concerns."""
+    if request.tenant:
+        settings = await client.call(client.notifications.GetNotificationSettings, pb.GetNotificationSettingsRequest())
+        if not settings.supports_tenants:
+            raise Refused(
+                "The controller is too old for --tenant. Nothing was changed.", "Run `fairlead install HOST --upgrade`."
+            )
+    return await client.call(client.notifications.AddDestination, request, timeout=TEST_TIMEOUT_SECONDS)
 
 
 @app.command("ls", epilog=format_examples("fairlead notify ls", "fairlead notify ls -o json"))
@@ -170,9 +190,16 @@ def _check_name(name: str) -> str:
     return name
 
 
-def _format_destinations(destinations: Iterable[pb.Destination]) -> str:
-    rows = [(item.name, "heartbeat" if item.heartbeat else item.service, item.failure or "ok") for item in destinations]
-    return format_table(("NAME", "SERVICE", "STATUS"), rows)
+def _format_destinations(destinations: Sequence[pb.Destination]) -> str:
+    columns = {
+        "NAME": [item.name for item in destinations],
+        "SERVICE": ["heartbeat" if item.heartbeat else item.service for item in destinations],
+        "TENANT": [item.tenant or "*" for item in destinations],
+        "STATUS": [item.failure or "ok" for item in destinations],
+    }
+    if not any(item.tenant for item in destinations):
+        del columns["TENANT"]
+    return format_table(tuple(columns), list(zip(*columns.values(), strict=True)))
 
 
 def _format_silences(silences: Iterable[pb.Silence]) -> str:

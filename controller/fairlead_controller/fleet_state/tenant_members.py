@@ -24,8 +24,9 @@ def revoke_former_members(repositories: Repositories, cluster: str, now: float) 
     """Revoke the members of a cluster's deleted tenants, mark them as former members, and return the revoked names.
 
     A single sign-on user is only logged out, because the user's groups may grant other access. The groups lose their
-    roles in the deleted tenants.
+    roles in the deleted tenants, and the tenants lose their notification destinations.
     """
+    _remove_destinations(repositories, cluster, now)
     if (settings := repositories.sso_settings.get()) is not None:
         mappings = tuple(item for item in settings.mappings if not _has_deleted(repositories, cluster, item.clusters))
         if mappings != settings.mappings:
@@ -49,6 +50,17 @@ def revoke_former_members(repositories: Repositories, cluster: str, now: float) 
     if names:
         repositories.web_sessions.remove(item for item in repositories.web_sessions.all() if item.name in names)
     return tuple(names)
+
+
+def _remove_destinations(repositories: Repositories, cluster: str, now: float) -> None:
+    settings = repositories.notifications.get_settings()
+    removed = [item for item in settings.destinations if _has_deleted(repositories, cluster, [item.tenant])]
+    if removed:
+        kept = tuple(item for item in settings.destinations if item not in removed)
+        repositories.notifications.put_settings(replace(settings, destinations=kept))
+    for item in removed:
+        message = f"Removed the notification destination {item.name}, because its tenant was deleted."
+        repositories.events.append(Event("destination-removed", message), now)
 
 
 def _has_deleted(repositories: Repositories, cluster: str, entries: Iterable[str]) -> bool:

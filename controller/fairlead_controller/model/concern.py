@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+MAX_UNLISTED_PARTS = 100
 
 
 @dataclass(frozen=True)
@@ -26,6 +28,10 @@ class Concern:
     - `task_failed`: the component has failed, and cannot recover until the spec is applied again.
     - `describes_exit`: `reason` already describes how the container ended.
     - `may_forget`: the nodes are unreachable, and `cure` has no recovery advice that `node forget` would contradict.
+    - `identity`: the affected object, if `subject` is the same for several. A new identity causes a new notification.
+    - `parts`: the concerns that this one summarizes. Each is notified separately.
+    - `displaced_from`: the node whose absence or restart would explain why an application has no ready pod.
+    - `min_delay`: the seconds that a notification waits, if that is longer than the delay of the code.
     """
 
     nodes: tuple[str, ...]
@@ -41,8 +47,19 @@ class Concern:
     task_failed: bool = False
     describes_exit: bool = False
     may_forget: bool = False
+    identity: str = ""
+    parts: tuple[Concern, ...] = ()
+    displaced_from: str = ""
+    min_delay: float = 0.0
 
     @property
     def full_message(self) -> str:
         """The reason, cause and remedy joined into one message."""
         return " ".join(filter(None, (self.reason, self.cause, self.cure)))
+
+
+def count_unlisted(summary: Concern, count: int) -> Concern:
+    """Return a concern with a further part for each unnamed object, so that a growing count is notified."""
+    numbers = range(min(count, MAX_UNLISTED_PARTS))
+    unnamed = (replace(summary, identity=f"{summary.subject} {number}", parts=()) for number in numbers)
+    return replace(summary, parts=(*summary.parts, *unnamed))

@@ -1,17 +1,27 @@
-"""The destinations of notifications, their silences, and the incidents that have been reported."""
+"""The destinations of notifications, their silences, and the alerts that have been reported."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 
 SETTINGS_TOPIC = "notification-settings"
 """The topic of the change feed for `NotificationSettings`."""
 MAX_DESTINATIONS = 10
+"""For the fleet, and for each tenant."""
+FLAPPING_EPISODES = 4
 MAX_SILENCES = 100
 CONTROLLER_UNREACHABLE = "controller-unreachable"
 """The code of the controller's own loss. The holders of its backup report it, so it is not a status check."""
+
+
+class Topic(StrEnum):
+    """The kinds of message. Each lists all open alerts of its kind."""
+
+    FAILURE = "failure"
+    WARNING = "warning"
+    ADVICE = "advice"
 
 
 class Tier(IntEnum):
@@ -30,10 +40,21 @@ class Tier(IntEnum):
         """Whether something has already stopped working."""
         return self > Tier.WARNING
 
+    @property
+    def topic(self) -> Topic:
+        """The kind of message that lists the concern."""
+        if self.is_failure:
+            return Topic.FAILURE
+        return Topic.WARNING if self is Tier.WARNING else Topic.ADVICE
+
 
 @dataclass(frozen=True)
 class Destination:
-    """An Apprise URL, or the URL of a heartbeat service. `failure` is the error of the latest attempt, if any."""
+    """An Apprise URL, or the URL of a heartbeat service.
+
+    `failure` is the error of the latest attempt, if any. `reaches_some` is set if some recipients still got the
+    message. A destination with a `tenant`, in the form CLUSTER/TENANT, receives only the concerns of that tenant.
+    """
 
     name: str
     url: str = field(repr=False)
@@ -41,16 +62,22 @@ class Destination:
     is_heartbeat: bool = False
     failure: str = ""
     failing_since: float = 0.0
+    reaches_some: bool = False
+    tenant: str = ""
 
 
 @dataclass(frozen=True)
 class ConcernKey:
-    """Identifies a concern on one node, or on none. The text of a concern can change while its key stays the same."""
+    """Identifies a concern on one node, or on none. The text of a concern can change while its key stays the same.
+
+    A key with a `tenant`, as in `Destination`, identifies that tenant's view of the concern.
+    """
 
     code: str
     cluster: str = ""
     subject: str = ""
     node: str = ""
+    tenant: str = ""
 
 
 @dataclass(frozen=True)
@@ -95,16 +122,56 @@ class NotificationSettings:
         """The destinations that receive messages."""
         return tuple(item for item in self.destinations if not item.is_heartbeat)
 
+    def list_silences(self, now: float) -> list[Silence]:
+        """Return the silences that have not expired."""
+        return [silence for silence in self.silences if silence.until > now]
+
+    @property
+    def fleet_receivers(self) -> tuple[Destination, ...]:
+        """The destinations that receive the messages about the whole fleet."""
+        return tuple(item for item in self.receivers if not item.tenant)
+
+
+@dataclass(frozen=True)
+class Alert:
+    """A concern that is due for a message. An ended alert is kept for a day. Times are Unix times.
+
+    - `announced_at`: when the alert opened, or when it last became due for a reminder.
+    - `told`: the destinations that have received its latest announcement, or its end if it has ended.
+    - `episodes`: the times at which it has caused a message by recurring, over the day before the latest.
+    """
+
+    key: ConcernKey
+    tier: Tier
+    summary: str
+    opened_at: float
+    announced_at: float
+    ended_at: float = 0.0
+    told: tuple[str, ...] = ()
+    episodes: tuple[float, ...] = ()
+
+    @property
+    def changed_at(self) -> float:
+        """The time of the latest announcement, or of the end."""
+        return self.ended_at or self.announced_at
+
+    @property
+    def is_flapping(self) -> bool:
+        """Whether the concern has recurred too often to be resolved each time."""
+        return len(self.episodes) >= FLAPPING_EPISODES
+
+
+@dataclass(frozen=True)
+class Sighting:
+    """The Unix time at which a warning was first seen, so that its long delay survives a restart."""
+
+    key: ConcernKey
+    at: float
+
 
 @dataclass(frozen=True)
 class Incident:
-    """Related concerns that share one message and one resolution.
-
-    `members` are the concerns that have not ended. An incident without members is resolved at `resolved_at`. `notified`
-    has the names of the destinations that have received the message, but not the resolution. `consequences` are the
-    members that the message is not mainly about. `cause_ended_at` is the latest time at which another member ended.
-    `named` has the consequences that the message lists.
-    """
+    """The stored form of a message in version 0.5.0. `notifications.decisions.records` converts it to alerts."""
 
     tier: Tier
     cluster: str
@@ -118,22 +185,19 @@ class Incident:
     cause_ended_at: float = 0.0
     named: tuple[ConcernKey, ...] = ()
 
-    @property
-    def causes(self) -> tuple[ConcernKey, ...]:
-        """The members that are not consequences."""
-        consequences = set(self.consequences)
-        return tuple(key for key in self.members if key not in consequences)
-
 
 @dataclass(frozen=True)
 class NotificationState:
     """The record of sent messages. The holders keep a copy, and the copy with the highest `version` is current.
 
-    `holders` has the IDs of the nodes that may know the destinations. `adopted` has the IDs of the latest messages that
-    holders have sent.
+    `destinations` has the names that `alerts` take into account. `holders` has the IDs of the nodes that may know the
+    destinations' URLs. `adopted` has the IDs of the latest messages that holders have sent.
     """
 
     version: float = 0.0
-    incidents: tuple[Incident, ...] = ()
+    alerts: tuple[Alert, ...] = ()
+    destinations: tuple[str, ...] = ()
+    sightings: tuple[Sighting, ...] = ()
     holders: tuple[str, ...] = ()
     adopted: tuple[str, ...] = ()
+    incidents: tuple[Incident, ...] = ()

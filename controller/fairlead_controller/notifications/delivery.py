@@ -13,6 +13,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.notifications import (
     NO_RESPONSE,
     SEND_TIMEOUT_SECONDS,
+    UNCONFIRMED,
     Delivery,
     Outcome,
     decode_outcomes,
@@ -46,7 +47,9 @@ async def deliver(deliveries: Sequence[Delivery]) -> list[Outcome]:
             with suppress(ProcessLookupError):
                 process.kill()
             await process.wait()
-    return decode_outcomes(output.decode(), len(deliveries), _NOT_STARTED if process.returncode else NO_RESPONSE)
+    return decode_outcomes(
+        output.decode(), len(deliveries), Outcome(_NOT_STARTED) if process.returncode else UNCONFIRMED
+    )
 
 
 async def request_heartbeat(url: str) -> Outcome:
@@ -74,13 +77,16 @@ def _get(url: str) -> Outcome:
     return Outcome()
 
 
-def record_errors(repositories: Repositories, errors: Mapping[Destination, str], now: float) -> None:
-    """Store the latest error of each destination, or "" for a success. A replaced destination is skipped."""
-    by_url = {destination.url: error for destination, error in errors.items()}
+def record_outcomes(repositories: Repositories, outcomes: Mapping[Destination, Outcome], now: float) -> None:
+    """Store the latest outcome of each destination. A replaced destination is skipped."""
+    by_address = {(destination.url, destination.tenant): outcome for destination, outcome in outcomes.items()}
 
     def update(item: Destination) -> Destination:
-        error = by_url.get(item.url, item.failure)
-        return replace(item, failure=error, failing_since=(item.failing_since or now) if error else 0.0)
+        if (outcome := by_address.get((item.url, item.tenant))) is None:
+            return item
+        failure = outcome.error or outcome.warning
+        since = (item.failing_since or now) if failure else 0.0
+        return replace(item, failure=failure, failing_since=since, reaches_some=bool(outcome.warning))
 
     settings = repositories.notifications.get_settings()
     updated = replace(settings, destinations=tuple(map(update, settings.destinations)))

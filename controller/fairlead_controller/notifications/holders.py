@@ -3,8 +3,8 @@
 Each exchange gives the holders the message and the URLs. A second holder sends later, unless the first server is down.
 The holders and the controller's own node also keep the record of sent messages, which is newer than any backup.
 
-A holder never sends a resolution. The next controller adopts its message as an incident about the lost server, so that
-server and its consequences cause no second message.
+A holder never sends a resolution. The next controller adopts its message as the alert about the lost server, so that
+server causes no second message.
 """
 
 from __future__ import annotations
@@ -21,14 +21,15 @@ from fairlead_controller.image_recovery.holder_images import CONTROLLER_IMAGE, H
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.notifications import (
     CONTROLLER_UNREACHABLE,
+    Alert,
     ConcernKey,
-    Incident,
     NotificationSettings,
     NotificationState,
     Tier,
+    Topic,
 )
-from fairlead_controller.notifications.decisions.incidents import adopt_incident
-from fairlead_controller.notifications.decisions.messages import describe_controller_loss, format_title
+from fairlead_controller.notifications.decisions.messages import describe_controller_loss, format_alert_id, format_title
+from fairlead_controller.notifications.decisions.records import adopt_alert, merge_records
 from fairlead_controller.notifications.decisions.timers import MAINTENANCE_DELAY_SECONDS
 from fairlead_controller.plan.status.checks import NODE_UNREACHABLE
 from fairlead_controller.plan.status.node_concerns import NODE
@@ -50,11 +51,12 @@ MAX_RECORD_BYTES = 512 * 1024
 
 @dataclass(frozen=True)
 class Fleet:
-    """The nodes by ID, their clusters by node name, and the node on the controller's server."""
+    """The nodes by ID, their clusters by node name, the node on the controller's server, and the fleet's ID."""
 
     nodes: Mapping[str, Node]
     clusters: Mapping[str, str]
     own: Node | None
+    id: str = ""
 
     @property
     def own_name(self) -> str:
@@ -83,8 +85,8 @@ class HolderAlarms:
     ) -> NotificationState:
         """Update the nodes, and return the newest state. `is_planned` is set if this server is out of service."""
         await self._holder_images.choose_missing_holders()
-        holders = self.list_holders() if settings.receivers else []
-        is_choosing = bool(settings.receivers) and not holders  # as before the first agents have reconnected
+        holders = self.list_holders() if settings.fleet_receivers else []
+        is_choosing = bool(settings.fleet_receivers) and not holders  # as before the first agents have reconnected
         former = [] if is_choosing else [fleet.nodes[node_id] for node_id in state.holders if node_id in fleet.nodes]
         content = STATE_CODEC.dump_json(state)
         record = pb.NotificationRecord(version=state.version, content=content)
@@ -144,9 +146,8 @@ def _can_watch(node: Node) -> bool:
     return Capability.CONTROLLER_ALARM in node.facts.capabilities
 
 
-def _list_loss_keys(node: str, fleet: Fleet) -> tuple[ConcernKey, ...]:
-    cluster = fleet.clusters.get(node, "")
-    return ConcernKey(CONTROLLER_UNREACHABLE, cluster, NODE, node), ConcernKey(NODE_UNREACHABLE, cluster, NODE, node)
+def _build_loss_key(code: str, node: str, fleet: Fleet) -> ConcernKey:
+    return ConcernKey(code, fleet.clusters.get(node, ""), NODE, node)
 
 
 def _read_proxies() -> dict[str, str]:
@@ -158,13 +159,14 @@ def _read_proxies() -> dict[str, str]:
 def _build_alarm(
     settings: NotificationSettings, fleet: Fleet, preceding: Sequence[Node], is_planned: bool
 ) -> pb.ControllerAlarm:
-    key, _ = _list_loss_keys(fleet.own_name, fleet)
+    key = _build_loss_key(CONTROLLER_UNREACHABLE, fleet.own_name, fleet)
     summary, body = describe_controller_loss(key.node)
     return pb.ControllerAlarm(
-        destinations=[pb.AlarmDestination(name=item.name, url=item.url) for item in settings.receivers],
+        destinations=[pb.AlarmDestination(name=item.name, url=item.url) for item in settings.fleet_receivers],
         image=CONTROLLER_IMAGE,
         title=format_title("Failure", key.cluster, summary),
         body=body,
+        alert_id=format_alert_id(fleet.id, "", Topic.FAILURE),
         controller_node=key.node,
         delay_seconds=MAINTENANCE_DELAY_SECONDS if is_planned else LOSS_DELAY_SECONDS,
         silent_until=max((silence.until for silence in settings.silences if silence.matches(key)), default=0.0),
@@ -180,14 +182,14 @@ def _merge_results(
     for result in results:
         if result.record.version > state.version:
             with suppress(ValueError):  # from a newer version of the controller
-                state = STATE_CODEC.validate_json(result.record.content)
+                state = merge_records(state, STATE_CODEC.validate_json(result.record.content))
             state = replace(state, version=result.record.version)
     for report in (result.report for result in results):
         if report.id and report.id not in state.adopted:
-            keys = _list_loss_keys(report.controller_node, fleet)
-            summary, body = describe_controller_loss(report.controller_node)
-            notified = tuple(report.destinations)
-            incident = Incident(Tier.SERVER, keys[0].cluster, report.sent_at, summary, body, keys, notified)
+            node = report.controller_node
+            key = _build_loss_key(NODE_UNREACHABLE if node else CONTROLLER_UNREACHABLE, node, fleet)
+            summary, _ = describe_controller_loss(node)
+            alert = Alert(key, Tier.SERVER, summary, report.sent_at, report.sent_at, told=tuple(report.destinations))
             adopted = (*state.adopted, report.id)[-MAX_ADOPTED_REPORTS:]
-            state = replace(state, incidents=adopt_incident(state.incidents, incident), adopted=adopted)
+            state = replace(state, alerts=adopt_alert(state.alerts, alert), adopted=adopted)
     return state

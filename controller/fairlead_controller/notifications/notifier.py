@@ -1,11 +1,11 @@
 """Looks at the fleet's concerns periodically, and sends what `decisions` decides.
 
 A round first exchanges the record of sent messages with the holders, so a restored controller decides on the newest
-record. It stores an incident before it sends the message, and stores the delivery afterward. Only a crash between
-those two steps repeats a message. This task is the only writer of the record.
+record. It stores an alert before it sends the message, and stores the delivery afterward. Only a crash between those
+two steps repeats a message. This task is the only writer of the record. While the database rejects writes, as on a full
+disk, the record stays in memory and on the holders, and messages are still sent.
 
-A destination that fails is retried with a growing pause, and at once for a new message. Without a destination, a round
-is one read of the database.
+Without a destination, a round is one read of the database.
 """
 
 from __future__ import annotations
@@ -23,27 +23,43 @@ from fairlead_controller.fleet_state.copy_holders import find_own_node
 from fairlead_controller.model.applications import ApplicationStatus
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.notifications import SETTINGS_TOPIC, ConcernKey, NotificationSettings, NotificationState
-from fairlead_controller.notifications.decisions.incidents import (
-    PendingMessage,
-    list_pending,
-    record_deliveries,
-    update_incidents,
+from fairlead_controller.model.notifications import (
+    SETTINGS_TOPIC,
+    ConcernKey,
+    Destination,
+    NotificationSettings,
+    NotificationState,
+    Silence,
+    Tier,
+    Topic,
 )
+from fairlead_controller.notifications.decisions.alerts import open_alerts, update_alerts
+from fairlead_controller.notifications.decisions.findings import ClusterInputs, collect_findings
 from fairlead_controller.notifications.decisions.maintenance import Maintenance, find_maintenance
-from fairlead_controller.notifications.decisions.messages import build_delivery
+from fairlead_controller.notifications.decisions.messages import Update, build_delivery
+from fairlead_controller.notifications.decisions.records import convert_incidents, split_alerts
 from fairlead_controller.notifications.decisions.timers import (
     MAINTENANCE_DELAY_SECONDS,
     Timers,
     advance_timers,
+    list_sightings,
     restart_delays,
+    start_timers,
 )
-from fairlead_controller.notifications.delivery import deliver, record_errors
+from fairlead_controller.notifications.decisions.updates import (
+    Attempt,
+    adjust_destinations,
+    is_ready,
+    list_updates,
+    record_deliveries,
+)
+from fairlead_controller.notifications.delivery import deliver, record_outcomes
 from fairlead_controller.notifications.holders import Fleet, HolderAlarms
 from fairlead_controller.plan.operations.restore.progress import is_running
-from fairlead_controller.plan.status.application_concerns import WORKLOAD_NOT_READY
-from fairlead_controller.plan.status.checks import APPLICATION_CODES, CODES_SKIPPED_BY_RESTORE
+from fairlead_controller.plan.status.checks import get_tier
+from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Repositories
+from fairlead_wire.protocol.notifications import Outcome
 
 INTERVAL_SECONDS = 10.0
 MAX_INTERVAL_SECONDS = 30.0
@@ -51,18 +67,19 @@ PAUSE_FACTOR = 50
 """In a large fleet, the rounds are further apart, to limit their share of the CPU."""
 MAX_COUNTED_SECONDS = 60.0
 """A longer gap between two rounds means that this server was suspended."""
-MIN_RETRY_SECONDS = 30.0
-MAX_RETRY_SECONDS = 600.0
 RECONNECT_SECONDS = 45.0
 SINGLE_HOLDER_DELAY_SECONDS = 180.0
 """The delay of a message while the only holder's server is running without a connected agent."""
+UNDELIVERED_SECONDS = 300.0
+"""After every destination of the fleet has failed for this long, Fairlead counts as unable to notify."""
 
 
 @dataclass(frozen=True)
 class _Stored:
-    """The inputs of a round that come from the database."""
+    """The inputs of a round that come from the database. `silences` are the active ones."""
 
     settings: NotificationSettings
+    silences: Sequence[Silence]
     state: NotificationState
     fleet: Fleet
     maintenance: Maintenance
@@ -74,6 +91,7 @@ class Notifier:
     """The background worker that sends notifications.
 
     A controller with standbys has no holders. Its `require_lease` exits the process unless it is still the leader.
+    `completed_rounds` and `is_blocked` show whether it can notify.
     """
 
     def __init__(
@@ -91,15 +109,19 @@ class Notifier:
         self.alarms = alarms
         self._uses_holders = uses_holders
         self._require_lease = require_lease
+        self.completed_rounds = 0
         self._reset()
 
     def _reset(self) -> None:
         """Forget the previous rounds. The times refer to the uptime of the timers, so they are reset together."""
         self._timers = Timers()
-        self._retry_at: dict[str, float] = {}
+        self._attempts: dict[tuple[str, Topic], Attempt] = {}
+        self._marked_failing: set[str] = set()
+        self._unsaved: NotificationState | None = None
         self._abandoned_at = -RECONNECT_SECONDS
         self._was_unconfirmed = False
         self._was_cut_off = False
+        self.is_blocked = False
 
     async def run(self) -> None:
         """Run rounds until canceled. A change of the settings starts one early, so that the holders learn it."""
@@ -122,60 +144,64 @@ class Notifier:
 
     async def run_round(self, seconds: float) -> None:
         """Look at the concerns `seconds` after the previous round, and send the pending messages."""
-        stored = await self._core.store.read(_read_inputs)
+        stored = await self._core.store.read(partial(_read_inputs, now=self._core.clock.now()))
         if stored is None:
             self._reset()
-            return
-        state = await self._exchange(stored, stored.state)
-        unchecked = self._list_unchecked(stored.clusters)
-        failing = self._list_failing_workloads(stored.clusters)
-        concerns = await self._list_concerns()
-        self._notice_reconnection(state)
-        self._timers = advance_timers(
-            self._timers,
-            concerns,
-            stored.maintenance,
-            state.incidents,
-            seconds,
-            unchecked,
-            failing,
-            stored.fleet.own_name,
-        )
+        else:
+            await self._notify(stored, seconds)
+        self.completed_rounds += 1
+
+    async def _notify(self, stored: _Stored, seconds: float) -> None:
+        previous = self._unsaved or stored.state
+        receivers = stored.settings.receivers
+        names = tuple(item.name for item in receivers)
+        state = convert_incidents(await self._exchange(stored, previous), names, self._core.clock.now())
+        state = await self._look(stored, state, seconds)
         # The nodes return their newer record only after the confirmation, and one round can come too early.
-        may_be_outdated = stored.is_unconfirmed or self._was_unconfirmed
+        is_outdated = (
+            stored.is_unconfirmed or self._was_unconfirmed
+        ) and self._timers.uptime < MAINTENANCE_DELAY_SECONDS
         self._was_unconfirmed = stored.is_unconfirmed
-        if may_be_outdated and self._timers.uptime < MAINTENANCE_DELAY_SECONDS:
-            await self._save(stored.state, state)
-            return
-        now = self._core.clock.now()
-        incidents = update_incidents(state.incidents, self._timers, stored.settings, now)
-        if any(now in (incident.opened_at, incident.resolved_at) for incident in incidents):
-            self._retry_at.clear()
-        state = await self._save(stored.state, replace(state, incidents=incidents))
-        if pending := await self._list_sendable(stored, state):
-            state = await self._send(stored.settings, state, pending)
-        if state != stored.state:
+        alerts = state.alerts
+        if not is_outdated:
+            alerts = tuple(update_alerts(alerts, self._timers, stored.silences, self._core.clock.now()))
+        elif any(self._is_observed_site(key) and self._timers.is_due(key) for key in self._timers.findings.present):
+            alerts = tuple(open_alerts(alerts, self._timers, stored.silences, self._core.clock.now()))
+        alerts = tuple(adjust_destinations(alerts, state.destinations, receivers))
+        state = await self._save(previous, replace(state, alerts=alerts, destinations=names), is_outdated)
+        if updates := await self._list_sendable(stored, state, is_outdated):
+            delivered = await self._send(updates, stored.fleet.id)
+            alerts = tuple(record_deliveries(state.alerts, delivered))
+            state = await self._save(state, replace(state, alerts=alerts), is_outdated)
+        self.is_blocked = self._are_all_failing(stored.settings.fleet_receivers)
+        if state != previous:
             await self._exchange(stored, state)
 
-    def _list_unchecked(self, clusters: Sequence[Cluster]) -> set[tuple[str, str]]:
-        """Return the cluster and the code of each check that cannot find its concerns now."""
-        unchecked: set[tuple[str, str]] = set()
-        for cluster in clusters:
-            if is_running(cluster):
-                unchecked.update((cluster.name, code) for code in CODES_SKIPPED_BY_RESTORE)
-            if self._get_applications(cluster.name).report is None:
-                unchecked.update((cluster.name, code) for code in APPLICATION_CODES)
-        return unchecked
+    async def _look(self, stored: _Stored, state: NotificationState, seconds: float) -> NotificationState:
+        """Run the checks and advance the timers. Return the state with the current sightings."""
+        clusters = [self._describe_cluster(cluster, stored.settings) for cluster in stored.clusters]
+        findings = collect_findings(await self._list_concerns(), clusters)
+        now = self._core.clock.now()
+        if not self._timers.uptime:
+            self._timers = start_timers(state.sightings, now)
+        self._notice_reconnection(state)
+        alerts = tuple(split_alerts(state.alerts, findings))
+        alerted = {alert.key for alert in alerts if not alert.ended_at}
+        self._timers = advance_timers(self._timers, findings, stored.maintenance, alerted, seconds)
+        return replace(state, alerts=alerts, sightings=list_sightings(self._timers, state.sightings, now))
 
-    def _list_failing_workloads(self, clusters: Sequence[Cluster]) -> set[ConcernKey]:
-        """Return the keys of the failing workloads, including those whose concern is replaced by that of a site."""
-        return {
-            ConcernKey(WORKLOAD_NOT_READY, cluster.name, workload.name)
-            for cluster in clusters
-            if (report := self._get_applications(cluster.name).report)
-            for workload in report.workloads
-            if workload.state.is_failing
-        }
+    def _describe_cluster(self, cluster: Cluster, settings: NotificationSettings) -> ClusterInputs:
+        notified = {item.tenant for item in settings.receivers if item.tenant}
+        namespaces: dict[str, set[str]] = {}
+        for namespace, tenant in cluster.spec.spec.tenant_namespaces.items() if notified else ():
+            if f"{cluster.name}/{tenant}" in notified:
+                namespaces.setdefault(tenant, set()).add(namespace)
+        return ClusterInputs(cluster.name, self._get_applications(cluster.name), is_running(cluster), namespaces)
+
+    def _is_observed_site(self, key: ConcernKey) -> bool:
+        """Return whether a concern is a site in a current report. A copy of the controller without nodes has none."""
+        status = self._get_applications(key.cluster)
+        return get_tier(key.code) is Tier.SITE and status.report is not None and not status.failures
 
     def _notice_reconnection(self, state: NotificationState) -> None:
         """Restart the delays when a network partition ends, because the agents reconnect one after another."""
@@ -191,53 +217,89 @@ class Notifier:
         is_planned = stored.fleet.own_name in stored.maintenance.nodes | self._timers.maintenance.nodes
         return await self.alarms.exchange(state, stored.settings, stored.fleet, is_planned)
 
-    async def _save(self, previous: NotificationState, state: NotificationState) -> NotificationState:
-        """Store a changed state, and return it. Only a change of the incidents makes it newer than the copies."""
-        if state.incidents != previous.incidents:
+    async def _save(
+        self, previous: NotificationState, state: NotificationState, is_outdated: bool
+    ) -> NotificationState:
+        """Store a changed state, and return it. Only current, changed alerts make it newer than the copies."""
+        if state.alerts != previous.alerts and not is_outdated:
             state = replace(state, version=max(self._core.clock.now(), state.version + 1))
-        if state != previous:
-            await self._core.store.write(lambda repositories: repositories.notifications.put_state(state))
+        if state != previous or self._unsaved:
+            self._unsaved = state
+            with suppress(StorageFault):
+                await self._core.store.write(lambda repositories: repositories.notifications.put_state(state))
+                self._unsaved = None
         return state
 
-    async def _list_sendable(self, stored: _Stored, state: NotificationState) -> list[PendingMessage]:
-        uptime = self._timers.uptime
+    async def _list_sendable(self, stored: _Stored, state: NotificationState, is_outdated: bool) -> list[Update]:
+        """Return the updates to send now. Doubts about this controller's role delay all but the news of a site."""
+        timers = self._timers
+        now = self._core.clock.now()
         receivers = stored.settings.receivers
-        names = [item.name for item in receivers if not item.failure or self._retry_at.get(item.name, 0.0) <= uptime]
-        silences = [item for item in stored.settings.silences if item.until > self._core.clock.now()]
-        pending = list_pending(state.incidents, self._timers, names, silences)
-        if pending and await self.alarms.is_abandoned(state, stored.fleet):
-            self._abandoned_at = uptime
-        if uptime - self._abandoned_at >= RECONNECT_SECONDS:
-            return pending
+        pending = [update for item in receivers for update in list_updates(state.alerts, item, timers, stored.silences)]
+        self._forget_failures(receivers, pending)
+        ready = [update for update in pending if is_ready(update, self._attempts.get(_get_slot(update)), timers, now)]
+        if ready and await self.alarms.is_abandoned(state, stored.fleet):
+            self._abandoned_at = timers.uptime
+        if not is_outdated and timers.uptime - self._abandoned_at >= RECONNECT_SECONDS:
+            return ready
         # The holders' agents can also have crashed, which only this controller can report. One crash is likelier.
         delay = SINGLE_HOLDER_DELAY_SECONDS if len(state.holders) == 1 else MAINTENANCE_DELAY_SECONDS
-        limit = self._core.clock.now() - delay
-        return [message for message in pending if state.incidents[message.index].opened_at < limit]
+        return [update for update in ready if self._cannot_wait(update, 0.0 if is_outdated else now - delay)]
 
-    async def _send(
-        self, settings: NotificationSettings, state: NotificationState, pending: list[PendingMessage]
-    ) -> NotificationState:
+    def _cannot_wait(self, update: Update, changed_before: float) -> bool:
+        is_old = any(alert.changed_at < changed_before for alert in (*update.news, *update.ended))
+        return is_old or any(self._is_observed_site(alert.key) for alert in update.news)
+
+    def _forget_failures(self, receivers: Sequence[Destination], pending: Sequence[Update]) -> None:
+        """Forget the failed attempts that have nothing left to send, or whose destination has passed a test."""
+        tested = self._marked_failing - {item.name for item in receivers if item.failure}
+        self._marked_failing -= tested
+        retried = {slot for slot in map(_get_slot, pending) if slot[0] not in tested}
+        names = {item.name for item in receivers}
+        self._attempts = {
+            slot: attempt
+            for slot, attempt in self._attempts.items()
+            if slot in retried or (slot[0] in names and attempt.failing_since is None)
+        }
+
+    def _are_all_failing(self, receivers: Sequence[Destination]) -> bool:
+        limit = self._timers.uptime - UNDELIVERED_SECONDS
+        since = ((name, attempt.failing_since) for (name, _), attempt in self._attempts.items())
+        failing = {name for name, uptime in since if uptime is not None and uptime <= limit}
+        return bool(receivers) and all(item.name in failing for item in receivers)
+
+    async def _send(self, updates: Sequence[Update], fleet_id: str) -> list[Update]:
+        """Send the updates, record the attempts, and return the updates that have arrived."""
         if self._require_lease:
             self._require_lease()
-        by_name = {item.name: item for item in settings.receivers}
-        deliveries = [build_delivery(state.incidents[item.index], by_name[item.destination].url) for item in pending]
-        results = list(zip(pending, await deliver(deliveries), strict=True))
-        delivered = [message for message, outcome in results if not outcome.error]
-        state = await self._save(state, replace(state, incidents=record_deliveries(state.incidents, delivered)))
-        now = self._core.clock.now()
-        errors = {by_name[message.destination]: outcome.error for message, outcome in results}
-        await self._core.store.write(partial(record_errors, errors=errors, now=now))
-        for item in (item for item, error in errors.items() if error):
-            pause = min(max(now - (item.failing_since or now), MIN_RETRY_SECONDS), MAX_RETRY_SECONDS)
-            self._retry_at[item.name] = self._timers.uptime + pause
-        return state
+        deliveries = [build_delivery(update, self._timers.findings.present, fleet_id) for update in updates]
+        results = list(zip(updates, await deliver(deliveries), strict=True))
+        for update, outcome in results:
+            self._record_attempt(update, outcome)
+        worst_last = sorted(results, key=lambda result: (bool(result[1].error), bool(result[1].warning)))
+        outcomes = {update.destination: outcome for update, outcome in worst_last}
+        with suppress(StorageFault):
+            await self._core.store.write(partial(record_outcomes, outcomes=outcomes, now=self._core.clock.now()))
+            self._marked_failing.update(item.name for item, outcome in outcomes.items() if outcome.error)
+        return [update for update, outcome in results if not outcome.error]
+
+    def _record_attempt(self, update: Update, outcome: Outcome) -> None:
+        uptime = self._timers.uptime
+        previous = self._attempts.get(_get_slot(update))
+        since = uptime if previous is None or previous.failing_since is None else previous.failing_since
+        attempt = Attempt(uptime, update.changed_at, since if outcome.error else None, outcome.is_unconfirmed)
+        self._attempts[_get_slot(update)] = attempt
 
 
-def _read_inputs(repositories: Repositories) -> _Stored | None:
+def _get_slot(update: Update) -> tuple[str, Topic]:
+    return update.destination.name, update.topic
+
+
+def _read_inputs(repositories: Repositories, now: float) -> _Stored | None:
     """Return the inputs of a round, or None if the fleet has no destination and nothing is left to clean up."""
     settings = repositories.notifications.get_settings()
     state = repositories.notifications.get_state()
-    if not (settings.receivers or state.holders or state.incidents):
+    if not (settings.receivers or state.holders or state.alerts or state.incidents):
         return None
     clusters = repositories.clusters.all()
     nodes = {node.id: node for node in repositories.nodes.all() if not node.revoked}
@@ -245,5 +307,5 @@ def _read_inputs(repositories: Repositories) -> _Stored | None:
     maintenance = find_maintenance(read_activities(repositories, clusters), clusters, list(nodes.values()))
     record = repositories.fleets.get()
     is_unconfirmed = record is not None and record.restored_at > 0
-    fleet = Fleet(nodes, claims, find_own_node(repositories))
-    return _Stored(settings, state, fleet, maintenance, is_unconfirmed, clusters)
+    fleet = Fleet(nodes, claims, find_own_node(repositories), record.id if record else "")
+    return _Stored(settings, settings.list_silences(now), state, fleet, maintenance, is_unconfirmed, clusters)

@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from typing import Any
 
@@ -16,6 +17,7 @@ from fairlead_controller.api.access import get_caller
 from fairlead_controller.api.core import Core
 from fairlead_controller.api.resource_names import CLUSTERS, NODES, build_not_found_error
 from fairlead_controller.api.views.messages import to_timestamp
+from fairlead_controller.fleet_state.tenant_members import has_tenant
 from fairlead_controller.model.notifications import (
     CONTROLLER_UNREACHABLE,
     MAX_DESTINATIONS,
@@ -26,14 +28,16 @@ from fairlead_controller.model.notifications import (
     Silence,
 )
 from fairlead_controller.notifications.decisions.messages import build_test_delivery
-from fairlead_controller.notifications.delivery import deliver, record_errors, request_heartbeat
+from fairlead_controller.notifications.delivery import deliver, record_outcomes, request_heartbeat
 from fairlead_controller.plan.status.checks import CHECKS
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.protocol.notifications import Delivery, Outcome
 from fairlead_wire.reasons import Reason
+from fairlead_wire.security.identity import TenantScope
 
 MAX_URL_LENGTH = 4_096
+MAX_NAME_PREFIX = 24
 MAX_SILENCE_SECONDS = 365 * 86_400
 _NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,39}")
 _HEARTBEAT_URL = re.compile(r"https?://[^/@?#]+([/?].*)?")
@@ -59,29 +63,30 @@ class NotificationService(notifications_pb2_grpc.NotificationServiceServicer):
         settings = await self._read_settings()
         return pb.GetNotificationSettingsResponse(
             destinations=map(_build_destination_message, settings.destinations),
-            silences=map(_build_silence_message, _list_current_silences(settings, self._core.clock.now())),
+            silences=map(_build_silence_message, settings.list_silences(self._core.clock.now())),
             patch_check_enabled=settings.patch_check is not None,
+            supports_tenants=True,
         )
 
     async def AddDestination(self, request: pb.AddDestinationRequest, context: Any) -> pb.AddDestinationResponse:
         """Test a URL, and store it."""
         _validate_request(request)
-        draft = _name_destination(request, await self._read_settings())
+        draft = await self._core.store.read(partial(_build_destination, request=request))
         [outcome] = await self._test([draft], request.skip_test)
         if outcome.is_invalid:
             raise Invalid(f"{outcome.error} Nothing was changed.", _URL_HINT)
-        if outcome.error:
+        if outcome.error or outcome.warning:
             raise Refused(
-                f"The test failed. {outcome.error} Nothing was changed.",
+                f"The test failed. {outcome.error or outcome.warning} Nothing was changed.",
                 "Check the URL, and that the controller can reach the service. To store it anyway, add --skip-test.",
                 reason=Reason.NOTIFICATION_FAILED,
             )
 
         def store_destination(repositories: Repositories) -> Destination:
             settings = repositories.notifications.get_settings()
-            added = _name_destination(request, settings)
+            added = _build_destination(repositories, request)
             added = replace(added, service=outcome.service or added.service)
-            others = [item for item in settings.destinations if item.name != added.name and item.url != added.url]
+            others = [item for item in settings.destinations if not _is_replaced(item, added)]
             repositories.notifications.put_settings(replace(settings, destinations=(*others, added)))
             self._record(repositories, "destination-added", f"Added the notification destination {added.name}.")
             return added
@@ -109,11 +114,11 @@ class NotificationService(notifications_pb2_grpc.NotificationServiceServicer):
         settings = await self._read_settings()
         tested = [_get_destination(settings, request.name)] if request.name else settings.destinations
         outcomes = await self._test(tested)
-        errors = {item: outcome.error for item, outcome in zip(tested, outcomes, strict=True)}
+        failures = sum(bool(outcome.error or outcome.warning) for outcome in outcomes)
 
         def store_results(repositories: Repositories) -> None:
-            record_errors(repositories, errors, self._core.clock.now())
-            message = f"Tested {len(errors)} notification destination(s). {sum(map(bool, errors.values()))} failed."
+            record_outcomes(repositories, dict(zip(tested, outcomes, strict=True)), self._core.clock.now())
+            message = f"Tested {len(tested)} notification destination(s). {failures} failed."
             self._record(repositories, "destinations-tested", message)
 
         await mutations.commit_change(self._core, store_results)
@@ -139,7 +144,7 @@ class NotificationService(notifications_pb2_grpc.NotificationServiceServicer):
         def store_silence(repositories: Repositories) -> None:
             _validate_filters(repositories, silence)
             settings = repositories.notifications.get_settings()
-            others = _list_current_silences(settings, now)
+            others = settings.list_silences(now)
             if len(others) >= MAX_SILENCES:
                 raise Refused(f"The limit is {MAX_SILENCES} silences.", "Delete one with `fairlead notify unsilence`.")
             repositories.notifications.put_settings(replace(settings, silences=(*others, silence)))
@@ -197,23 +202,62 @@ def _validate_request(request: pb.AddDestinationRequest) -> None:
     if request.name and not _NAME.fullmatch(request.name):
         raise Invalid("The name is invalid.", "Use up to 40 lowercase letters, digits and hyphens.")
     url = request.url
-    if not url or len(url) > MAX_URL_LENGTH or not url.isprintable() or " " in url:
+    if not url or len(url) > MAX_URL_LENGTH or not url.isprintable() or " " in _remove_mail_login(url):
         raise Invalid(f"The URL must have 1 to {MAX_URL_LENGTH} characters, without spaces.", _URL_HINT)
     if request.heartbeat and not _HEARTBEAT_URL.fullmatch(url):
         raise Invalid("A heartbeat URL must start with https:// or http://, and have no user name.", _URL_HINT)
+    if request.heartbeat and request.tenant:
+        raise Invalid("A heartbeat belongs to the whole fleet.", "Remove --tenant or --heartbeat.")
 
 
-def _name_destination(request: pb.AddDestinationRequest, settings: NotificationSettings) -> Destination:
+def _remove_mail_login(url: str) -> str:
+    """A mail password can contain spaces."""
+    return url.rpartition("@")[2] if url.lower().startswith("mailto") else url
+
+
+def _is_replaced(item: Destination, added: Destination) -> bool:
+    return item.name == added.name or (item.url, item.tenant) == (added.url, added.tenant)
+
+
+def _find_tenant(repositories: Repositories, name: str) -> str:
+    """Return CLUSTER/TENANT for a tenant's name, with or without its cluster. Raises `Missing` or `Invalid`."""
+    scopes = (
+        TenantScope(item.name, tenant) for item in repositories.clusters.all() for tenant in item.spec.spec.tenants
+    )
+    matches = [str(scope) for scope in scopes if name in (scope.name, str(scope)) and has_tenant(repositories, scope)]
+    if not matches:
+        raise Missing("The tenant does not exist.", "Run `fairlead tenant ls`.")
+    if matches[1:]:
+        raise Invalid("Several clusters have this tenant.", f"Use one of: {', '.join(matches)}.")
+    return matches[0]
+
+
+def _build_destination(repositories: Repositories, request: pb.AddDestinationRequest) -> Destination:
     """Return the requested destination. A known URL keeps its name. Raises `Refused` if there are too many."""
+    stored = repositories.notifications.get_settings().destinations
+    tenant = _find_tenant(repositories, request.tenant) if request.tenant else ""
     scheme = match[1] if (match := _SCHEME.match(request.url)) else "service"
-    stem = "heartbeat" if request.heartbeat else scheme
-    names = {item.name for item in settings.destinations}
-    candidates = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
-    known_name = next((item.name for item in settings.destinations if item.url == request.url), "")
-    name = request.name or known_name or next(name for name in candidates if name not in names)
-    if len(names - {name, known_name}) >= MAX_DESTINATIONS:
+    added = Destination(request.name, request.url, scheme, request.heartbeat, tenant=tenant)
+    added = replace(added, name=added.name or _choose_name(added, stored))
+    if any(item.name == added.name and item.tenant != tenant for item in stored):
+        raise Refused(
+            "A destination with this name receives other concerns. Nothing was changed.",
+            "Use another --name, or the same --tenant as in `fairlead notify ls`.",
+        )
+    if sum(item.tenant == tenant and not _is_replaced(item, added) for item in stored) >= MAX_DESTINATIONS:
         raise Refused(f"The limit is {MAX_DESTINATIONS} destinations.", "Remove one with `fairlead notify rm NAME`.")
-    return Destination(name, request.url, scheme, request.heartbeat)
+    return added
+
+
+def _choose_name(added: Destination, stored: Sequence[Destination]) -> str:
+    if known := next((item for item in stored if _is_replaced(item, added)), None):
+        return known.name
+    stem = "heartbeat" if added.is_heartbeat else added.service
+    if added.tenant:
+        stem = f"{added.tenant.partition('/')[2][:MAX_NAME_PREFIX]}-{stem}"
+    names = {item.name for item in stored}
+    candidates = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
+    return next(name for name in candidates if name not in names)
 
 
 def _validate_filters(repositories: Repositories, silence: Silence) -> None:
@@ -233,16 +277,13 @@ def _get_destination(settings: NotificationSettings, name: str) -> Destination:
     raise Missing("No destination has this name.", next_step, reason=Reason.DESTINATION_NOT_FOUND)
 
 
-def _list_current_silences(settings: NotificationSettings, now: float) -> list[Silence]:
-    return [silence for silence in settings.silences if silence.until > now]
-
-
 def _build_destination_message(item: Destination) -> pb.Destination:
     return pb.Destination(
         name=item.name,
         service=item.service,
         heartbeat=item.is_heartbeat,
         failure=item.failure,
+        tenant=item.tenant,
         failure_time=to_timestamp(item.failing_since),
     )
 

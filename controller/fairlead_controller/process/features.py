@@ -16,7 +16,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.member_routing import route_members
 from fairlead_controller.api.services.images import ImageService
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
-from fairlead_controller.notifications.heartbeats import send_heartbeats_forever
+from fairlead_controller.notifications.heartbeats import Heartbeats
 from fairlead_controller.notifications.holders import HolderAlarms
 from fairlead_controller.notifications.notifier import Notifier
 from fairlead_controller.notifications.service import NotificationService
@@ -43,7 +43,7 @@ def add_feature_services(server: grpc.aio.Server, deps: ApiDependencies) -> None
 def list_feature_tasks(deps: ApiDependencies, notifier: Notifier) -> Iterator[tuple[str, Work]]:
     """Yield each background task of the features with its name."""
     yield "send notifications", notifier.run
-    yield "send heartbeats", partial(send_heartbeats_forever, deps, deps.sessions)
+    yield "send heartbeats", Heartbeats(deps, deps.sessions, notifier).run
     yield "check for newer patches", partial(check_patches_forever, deps)
     yield "record the usage of tenants", build_usage_recorder(deps).run
 

@@ -31,6 +31,7 @@ class Delivery:
     """One message for one destination. Without a `body`, the URL is only validated.
 
     `proxies` has pairs of a proxy scheme and a value, which can contain a password. They apply to the whole process.
+    A paging service groups the messages with one `alert_id`, and a resolution with that ID closes them.
     """
 
     url: str = field(repr=False)
@@ -38,15 +39,25 @@ class Delivery:
     title: str = ""
     body: str = ""
     proxies: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    alert_id: str = ""
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """The result of a delivery. `error` is empty after a success, and never contains a part of the URL."""
+    """The result of a delivery. `error` is empty after a success, and never contains a part of the URL.
+
+    `warning` is set if only some recipients got the message. That counts as a success, because a repetition would send
+    duplicates to the others. `is_unconfirmed` is set if the message may have arrived despite the error.
+    """
 
     error: str = ""
     is_invalid: bool = False
     service: str = ""
+    warning: str = ""
+    is_unconfirmed: bool = False
+
+
+UNCONFIRMED = Outcome(NO_RESPONSE, is_unconfirmed=True)
 
 
 def encode_deliveries(deliveries: Sequence[Delivery]) -> bytes:
@@ -63,6 +74,7 @@ def decode_deliveries(content: bytes) -> list[Delivery]:
             item["title"],
             item["body"],
             tuple((scheme, value) for scheme, value in item.get("proxies", ())),
+            item.get("alert_id", ""),
         )
         for item in json.loads(content)
     ]
@@ -73,11 +85,17 @@ def encode_outcome(index: int, outcome: Outcome) -> str:
     return json.dumps({"index": index, **asdict(outcome)})
 
 
-def decode_outcomes(output: str, count: int, default_error: str = NO_RESPONSE) -> list[Outcome]:
-    """Return the outcome of each delivery. A delivery without a line has failed with `default_error`."""
+def decode_outcomes(output: str, count: int, default: Outcome = UNCONFIRMED) -> list[Outcome]:
+    """Return the outcome of each delivery. A delivery without a line has the outcome `default`."""
     outcomes = {}
     for line in output.splitlines():
         with suppress(ValueError, KeyError, TypeError):
             item = json.loads(line)
-            outcomes[item["index"]] = Outcome(item["error"], item["is_invalid"], item["service"])
-    return [outcomes.get(index, Outcome(default_error)) for index in range(count)]
+            outcomes[item["index"]] = Outcome(
+                item["error"],
+                item["is_invalid"],
+                item["service"],
+                item.get("warning", ""),
+                item.get("is_unconfirmed", False),
+            )
+    return [outcomes.get(index, default) for index in range(count)]

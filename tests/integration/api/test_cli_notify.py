@@ -62,3 +62,23 @@ def test_silences(fairlead):
     assert silence["id"] in fairlead("notify", "ls").out
     assert fairlead("notify", "unsilence", silence["id"]).code == 0
     assert read_settings(fairlead)["silences"] == []
+
+
+def test_a_tenants_destination_replaces_none_of_the_fleet_and_is_removed_with_the_tenant(
+    fairlead, beside, spec, receivers
+):
+    def list_tenants():
+        return {item["name"]: item.get("tenant", "") for item in read_settings(fairlead)["destinations"]}
+
+    beside.agent("lab-1")
+    plain = spec.read_text()
+    spec.write_text(f"{plain}  tenants: {{shop: {{admins: [zoe]}}}}\n")
+    assert fairlead("apply", "-f", str(spec)).code == 0
+    add = ("notify", "add", receivers.webhook_url, "--skip-test")
+    assert (fairlead(*add).code, fairlead(*add, "--tenant", "shop").code) == (0, 0)
+    fairlead(*add, "--tenant", "blog").expect_error("tenant ls")
+    fairlead(*add, "--name", "shop-json").expect_error("--tenant")
+    assert list_tenants() == {"json": "", "shop-json": "lab/shop"}
+    spec.write_text(plain)
+    assert fairlead("apply", "-f", str(spec), "--yes").code == 0
+    assert list_tenants() == {"json": ""}

@@ -10,7 +10,7 @@ from fairlead.agent.v1 import notifications_pb2 as pb
 from fairlead_agent.helm_releases.container import HelmResult
 from fairlead_agent.session.controller_alarm import ControllerAlarm
 from fairlead_controller.notifications import sender
-from fairlead_wire.protocol.notifications import Outcome, encode_outcome
+from fairlead_wire.protocol.notifications import UNCONFIRMED, Outcome, encode_outcome
 from fairlead_wire.util import server_probe
 
 DAY = 86_400
@@ -47,6 +47,13 @@ def holder(tmp_path, monkeypatch):
 async def test_the_second_holder_sends_late_if_the_first_server_is_running(holder):
     await holder.renew(preceding_hosts=["first"])
     assert [await holder.count_messages(seconds) for seconds in (1_700, 200, 3_600)] == [0, 1, 1]
+
+
+@pytest.mark.parametrize(("outcome", "count"), [(Outcome(warning="Some."), 1), (UNCONFIRMED, 3), (Outcome("No."), 10)])
+async def test_a_message_that_may_have_arrived_is_hardly_repeated(holder, outcome, count):
+    holder.program.run.return_value = HelmResult(0, encode_outcome(0, outcome))
+    await holder.renew()
+    assert [await holder.count_messages(100) for _ in range(10)][-1] == count
 
 
 @pytest.mark.parametrize(("downtime", "count"), [(DAY, 1), (3 * DAY, 0)])

@@ -1,52 +1,166 @@
-"""Writes the title and the body of each notification."""
+"""Writes the title and the body of each notification.
+
+The title has the down sites, a lost quorum and the likely cause. The body explains the likely cause among the news, and
+lists everything else. New alerts come first in each list, because long lists are cut.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from fairlead_controller.model.concern import Concern
-from fairlead_controller.model.notifications import Incident, Tier
+from fairlead_controller.model.notifications import Alert, ConcernKey, Destination, Tier, Topic
+from fairlead_controller.plan.status.application_concerns import OVERFLOW_SUBJECT, SITE_DOWN
+from fairlead_controller.plan.status.checks import QUORUM_LOST
 from fairlead_wire.protocol.notifications import Delivery, MessageKind
 
 MAX_SUMMARY_LENGTH = 120
-MAX_DETAIL_LENGTH = 750
-MAX_LISTED_CONCERNS = 5
-"""With these limits, a message fits into the 2,000 characters that Discord allows."""
+MAX_CAUSE_LENGTH = 350
+MAX_STEP_LENGTH = 750
+MAX_TITLE_NAMES_LENGTH = 90
+MAX_BODY_NAMES_LENGTH = 600
+MAX_LISTED_ALERTS = 6
+_LABELS = {
+    Topic.FAILURE: ("Failure", MessageKind.FAILURE),
+    Topic.WARNING: ("Warning", MessageKind.WARNING),
+    Topic.ADVICE: ("Advice", MessageKind.INFO),
+}
+FLAPPING_NOTE = "This keeps recurring. It is reported at most every 8 hours, and resolved after 8 hours without it."
+
+Present = Mapping[ConcernKey, Concern]
 
 
-def describe_concerns(concerns: Sequence[Concern]) -> tuple[str, str]:
-    """Return the summary and the body for related concerns. The first is explained, and the others are listed."""
-    first, *others = dict.fromkeys(concerns)
-    paragraphs = [_shorten(f"{first.reason} {first.cause}", MAX_DETAIL_LENGTH // 2)]
-    paragraphs.append(f"Next step: {_shorten(first.cure or 'Run `fairlead why`.', MAX_DETAIL_LENGTH)}")
-    if others:
-        lines = [f"- {_summarize(concern)}" for concern in others[:MAX_LISTED_CONCERNS]]
-        if hidden := len(others[MAX_LISTED_CONCERNS:]):
-            lines.append(f"- {hidden} more. Run `fairlead status` to list them.")
-        paragraphs.append("\n".join(["Also:", *lines]))
-    paragraphs.append(f"Code: {first.code}")
-    return _summarize(first), "\n\n".join(paragraphs)
+@dataclass(frozen=True)
+class Update:
+    """What a destination is told about one topic: the new alerts, the open ones that it knows, and the ended ones."""
+
+    destination: Destination
+    topic: Topic
+    news: Sequence[Alert]
+    known: Sequence[Alert]
+    ended: Sequence[Alert]
+
+    @property
+    def changed_at(self) -> float:
+        """The time of the latest change that the destination has missed."""
+        return max(alert.changed_at for alert in (*self.news, *self.ended))
 
 
-def list_named(concerns: Sequence[Concern]) -> list[Concern]:
-    """Return the concerns that `describe_concerns` explains or lists."""
-    return list(dict.fromkeys(concerns))[: 1 + MAX_LISTED_CONCERNS]
-
-
-def build_delivery(incident: Incident, url: str) -> Delivery:
-    """Return the incident's message, or its resolution if it is resolved."""
-    if incident.resolved_at:
-        reported = f"{datetime.fromtimestamp(incident.opened_at, UTC):%Y-%m-%d %H:%M} UTC"
-        body = f"This problem, which was reported at {reported}, has ended:\n\n{incident.summary}"
-        return Delivery(url, MessageKind.RESOLVED, format_title("Resolved", incident.cluster, incident.summary), body)
-    if incident.tier.is_failure:
-        label, kind = "Failure", MessageKind.FAILURE
-    elif incident.tier is Tier.WARNING:
-        label, kind = "Warning", MessageKind.WARNING
+def build_delivery(update: Update, present: Present, fleet_id: str) -> Delivery:
+    """Return the message for an update. `present` has the current text of the concerns."""
+    label, kind = _choose_label(update)
+    if update.news:
+        titled = [*update.news, *update.known] if update.topic is Topic.FAILURE else update.news
+        paragraphs = [*_explain_news(update, present), *_format_list("Ended:", update.ended, {})]
     else:
-        label, kind = "Advice", MessageKind.INFO
-    return Delivery(url, kind, format_title(label, incident.cluster, incident.summary), incident.body)
+        titled = update.ended
+        paragraphs = [*_describe_ends(update), *_format_list("Still open:", update.known, present)]
+    clusters = {alert.key.cluster for alert in titled} - {""}
+    source = update.destination.tenant or (clusters.pop() if len(clusters) == 1 else "")
+    title = format_title(label, source, _format_headline(titled, present if update.news else {}))
+    # A paging service has one alert for each topic, which only the last resolution closes.
+    leaves_open = kind is MessageKind.RESOLVED and bool(update.known)
+    alert_id = "" if leaves_open else format_alert_id(fleet_id, update.destination.tenant, update.topic)
+    return Delivery(update.destination.url, kind, title, "\n\n".join(paragraphs), alert_id=alert_id)
+
+
+def format_alert_id(fleet_id: str, tenant: str, topic: Topic) -> str:
+    """Return the key under which a paging service groups the messages of a topic."""
+    return "-".join(filter(None, ("fairlead", fleet_id, tenant.replace("/", "."), topic)))
+
+
+def _choose_label(update: Update) -> tuple[str, MessageKind]:
+    label, kind = _LABELS[update.topic]
+    is_failure = update.topic is Topic.FAILURE
+    if not update.news:
+        return ("Partly resolved", kind) if is_failure and update.known else ("Resolved", MessageKind.RESOLVED)
+    is_reminder = is_failure and all(alert.announced_at > alert.opened_at for alert in update.news)
+    return "Still failing" if is_reminder else label, kind
+
+
+def _format_headline(alerts: Sequence[Alert], present: Present) -> str:
+    sites = list(filter(_is_site, alerts))
+    parts = [_describe_sites(sites, present, MAX_TITLE_NAMES_LENGTH)] if sites else []
+    if others := [alert for alert in alerts if not _is_site(alert)]:
+        cause = _find_cause(others)
+        if cause.key.code != QUORUM_LOST and any(alert.key.code == QUORUM_LOST for alert in others):
+            parts.append("etcd has lost quorum")
+        parts.append(_summarize(cause, present))
+    return "; ".join(part.removesuffix(".") for part in parts)
+
+
+def _explain_news(update: Update, present: Present) -> Iterator[str]:
+    lead = _find_cause([alert for alert in update.news if alert.key in present] or update.news)
+    concern = present.get(lead.key) or Concern((), "", lead.summary)
+    yield _shorten(f"{concern.reason} {concern.cause}", MAX_CAUSE_LENGTH)
+    yield f"Next step: {_shorten(concern.cure or 'Run `fairlead why`.', MAX_STEP_LENGTH)}"
+    if any(alert.is_flapping for alert in update.news):
+        yield FLAPPING_NOTE
+    summary = _summarize(lead, present)
+    others = [alert for alert in (*update.news, *update.known) if _summarize(alert, present) != summary]
+    yield from _format_list("Also:", others, present)
+    yield f"Code: {lead.key.code}"
+
+
+def _describe_ends(update: Update) -> Iterator[str]:
+    noun = "problem" if update.topic is Topic.FAILURE else "warning"
+    detected = datetime.fromtimestamp(min(alert.opened_at for alert in update.ended), UTC)
+    heading = f"This {noun}, which was detected at {detected:%Y-%m-%d %H:%M} UTC, has ended:"
+    yield from _format_list(heading, update.ended, {})
+
+
+def _format_list(heading: str, alerts: Sequence[Alert], present: Present) -> Iterator[str]:
+    """Yield a paragraph with one line for all sites and one for each other alert, or nothing without alerts."""
+    sites = list(filter(_is_site, alerts))
+    others = sorted((alert for alert in alerts if not _is_site(alert)), key=lambda alert: alert.key.code != QUORUM_LOST)
+    nodes_by_summary: dict[str, list[str]] = {}
+    for alert in others:
+        nodes_by_summary.setdefault(_summarize(alert, present), []).append(alert.key.node)
+    lines = [_describe_sites(sites, present, MAX_BODY_NAMES_LENGTH)] if sites else []
+    lines += (_add_nodes(summary, nodes) for summary, nodes in nodes_by_summary.items())
+    if hidden := len(lines[MAX_LISTED_ALERTS:]):
+        lines[MAX_LISTED_ALERTS:] = [f"{hidden} more. Run `fairlead status` to list the current ones."]
+    if lines:
+        yield "\n".join([heading, *(f"- {line}" for line in lines)])
+
+
+def _add_nodes(summary: str, nodes: Sequence[str]) -> str:
+    """A summary can be about more nodes than the list, or name none."""
+    is_clear = nodes == [""] or (len(nodes) == 1 and nodes[0] in summary and " and " not in summary)
+    return summary if is_clear else f"{summary} ({_join_within(nodes, MAX_TITLE_NAMES_LENGTH)})"
+
+
+def _describe_sites(sites: Sequence[Alert], present: Present, length: int) -> str:
+    names = list(dict.fromkeys(alert.key.subject for alert in sites))
+    if len(names) == 1:
+        return _summarize(sites[0], present)
+    state = "down" if all(alert.key.code == SITE_DOWN for alert in sites) else "failing"
+    return f"{len(names)} sites are {state}: {_join_within(names, length)}."
+
+
+def _join_within(names: Sequence[str], length: int) -> str:
+    """Join the first name and as many others as fit, and count the rest."""
+    listed = names[0]
+    for count, name in enumerate(names[1:], 1):
+        if len(listed) + len(name) > length:
+            return f"{listed} and {len(names) - count} more"
+        listed += f", {name}"
+    return listed
+
+
+def _is_site(alert: Alert) -> bool:
+    return alert.tier is Tier.SITE and bool(alert.key.code) and not alert.key.subject.startswith(OVERFLOW_SUBJECT)
+
+
+def _find_cause(alerts: Sequence[Alert]) -> Alert:
+    """Return the first alert of the highest tier, which can be the cause of the others."""
+    return max(alerts, key=lambda alert: alert.tier)
+
+
+def _summarize(alert: Alert, present: Present) -> str:
+    return summarize_concern(present[alert.key]) if alert.key in present else alert.summary
 
 
 def build_test_delivery(name: str, url: str) -> Delivery:
@@ -73,7 +187,8 @@ def format_title(label: str, cluster: str, summary: str) -> str:
     return f"[{source}] {label}: {summary.removesuffix('.')}"
 
 
-def _summarize(concern: Concern) -> str:
+def summarize_concern(concern: Concern) -> str:
+    """Return the first sentence of a concern's reason."""
     sentence, separator, _ = concern.reason.partition(". ")
     return _shorten(sentence + separator, MAX_SUMMARY_LENGTH)
 

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from fairlead_controller.model import addons
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.concern import Concern, count_unlisted
 from fairlead_controller.model.explanation import Explanation, Fact
 from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.plan.desired.addons.traefik_config import build_dynamic_config
 from fairlead_controller.plan.status.facts import ClusterFacts
+from fairlead_wire.applications.pod_diagnosis import PROBE_FAILED, STARTING
 from fairlead_wire.applications.wording import describe_cause, describe_headline
 from fairlead_wire.protocol.applications import (
     SITE,
@@ -19,6 +21,7 @@ from fairlead_wire.protocol.applications import (
     AppReport,
     AppState,
     SummaryRequest,
+    TenantReport,
     list_unexplained_workloads,
 )
 
@@ -27,10 +30,15 @@ SITE_DOWN, SITE_DEGRADED, WORKLOAD_NOT_READY = "site-down", "site-degraded", "wo
 MAX_WARNINGS = 20
 """The limit for each code. One more warning counts the rest."""
 OVERFLOW_SUBJECT = "more applications"
-"""The subject of that warning. While it exists, a subject without its own warning can still be failing."""
+"""The subject of that warning."""
 MAX_READ_FAILURES = 30
 """These take at least five minutes."""
 MIN_QUORUM_NODES = 3
+_DISPLACEMENT_CODES = frozenset(
+    {"node-not-ready", "volume-node-not-ready", "volume-node-cordoned", "pod-terminating", "sandbox-failed"}
+    | {STARTING, PROBE_FAILED}
+)
+"""The diagnoses that a drain or a reboot of the pod's node causes, unlike an error such as a missing Secret."""
 _NOTHING_FOUND = "No problem was found. If the site fails, check its DNS record, your firewall and its logs."
 
 
@@ -76,6 +84,28 @@ def check_load_balancers(facts: ClusterFacts) -> Iterator[Concern]:
     return _build_warnings(report.load_balancers, report.pending_load_balancers, "LoadBalancers have no IP address")
 
 
+def check_tenant(report: TenantReport) -> Iterator[Concern]:
+    """Yield the concerns about a tenant's applications as its members see them, with their codes."""
+    by_code = {
+        SITE_DOWN: [site for site in report.sites if site.state is AppState.DOWN],
+        SITE_DEGRADED: [site for site in report.sites if site.state is AppState.DEGRADED],
+        WORKLOAD_NOT_READY: list_unexplained_workloads(report.workloads, report.sites),
+    }
+    return (replace(_build_warning(item), code=code) for code, reports in by_code.items() for item in reports)
+
+
+def list_starting_sites(sites: Sequence[AppReport]) -> Iterator[Concern]:
+    """Yield a concern for each site without a ready pod that is no warning yet. Its visitors already get errors."""
+    return (_build_warning(site) for site in sites if site.state is AppState.STARTING and not site.ready_pods)
+
+
+def is_cut(report: ApplicationReport) -> bool:
+    """Return whether a report omits failing sites or workloads."""
+    has_all_sites = sum(site.state.is_failing for site in report.sites) >= report.failing_sites
+    workloads = list_unexplained_workloads(report.workloads, report.sites)
+    return not has_all_sites or len(workloads) < report.unexplained_workloads
+
+
 def check_summary(facts: ClusterFacts) -> Iterator[Concern]:
     """Warn if the applications of a ready cluster cannot be read, so that their failures would go unnoticed."""
     if facts.applications.failures >= MAX_READ_FAILURES and not (facts.has_errors or facts.is_changing):
@@ -105,14 +135,25 @@ def _get_report(facts: ClusterFacts) -> ApplicationReport:
 
 def _build_warnings(reports: Sequence[AppReport], total: int, problem: str) -> Iterator[Concern]:
     """Yield a warning for each of the first reports, and one for the rest. `total` can exceed the agent's list."""
-    listed = reports[:MAX_WARNINGS]
-    for report in listed:
-        diagnosis = report.diagnosis
-        reason = f"{describe_headline(report)}."
-        yield Concern((), report.name, reason, describe_cause(diagnosis), diagnosis.fix, diagnosis.since)
-    if omitted := max(total, len(reports)) - len(listed):
+    concerns = list(map(_build_warning, reports))
+    yield from concerns[:MAX_WARNINGS]
+    if omitted := max(total, len(reports)) - len(concerns[:MAX_WARNINGS]):
         cure = "Run `fairlead status -o json` to list more, or `fairlead why NAME` to check a site or a workload."
-        yield Concern((), OVERFLOW_SUBJECT, f"More {problem} ({omitted}).", cure=cure)
+        summary = Concern((), OVERFLOW_SUBJECT, f"More {problem} ({omitted}).", cure=cure)
+        yield count_unlisted(replace(summary, parts=tuple(concerns[MAX_WARNINGS:])), total - len(reports))
+
+
+def _build_warning(report: AppReport) -> Concern:
+    diagnosis = report.diagnosis
+    return Concern(
+        (),
+        report.name,
+        f"{describe_headline(report)}.",
+        describe_cause(diagnosis),
+        diagnosis.fix,
+        diagnosis.since,
+        displaced_from=diagnosis.node if diagnosis.code in _DISPLACEMENT_CODES else "",
+    )
 
 
 def explain_application(cluster: str, report: AppReport) -> Explanation:

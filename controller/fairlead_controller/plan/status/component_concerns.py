@@ -58,7 +58,7 @@ def check_objects(facts: MemberFacts) -> Iterator[Concern]:
     for spec in iter_core_objects(facts.assignment):
         if (status := get_object_status(facts.observed, spec)).failed:
             reason = f"{spec.name} could not be applied: {status.message}".rstrip(".")
-            yield Concern((facts.name,), OBJECTS, f"{reason}.", since=status.at / 1000)
+            yield Concern((facts.name,), OBJECTS, f"{reason}.", since=status.at / 1000, identity=spec.name)
 
 
 def check_addons(facts: HealthFacts) -> Iterator[Concern]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 
 from fairlead_controller.model.addons import get_acme_settings
-from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.concern import Concern, count_unlisted
 from fairlead_controller.plan.status.cordons import find_cluster_condition
 from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_wire.protocol import acme
@@ -61,7 +61,7 @@ def check_certificates(facts: ClusterFacts) -> Iterator[Concern]:
     if (omitted := report.total - len(report.problems)) > 0:
         command = f"kubectl -n {acme.NAMESPACE} describe configmap {acme.STATUS_CONFIG_MAP}"
         reason = f"More hostnames have a problem with their certificate or DNS records ({omitted})."
-        yield Concern((), HTTPS, reason, cure=f"Run `{command}` to list them.")
+        yield count_unlisted(Concern((), HTTPS, reason, cure=f"Run `{command}` to list them."), omitted)
 
 
 def _build_warning(problem: CertificateProblem) -> Concern:
@@ -74,11 +74,12 @@ def _build_warning(problem: CertificateProblem) -> Concern:
         reason = f"The certificate for {subject} is not served."
     else:
         reason = f"{subject} has no certificate."
+    kind = "address" if problem.reason == ProblemReason.NO_IPV6 else "certificate"
     namespace, _, name = problem.ingress.partition("/")
     remedy = _REMEDIES.get(problem.reason, _LOGS).format(namespace=namespace, name=name, host=problem.host)
     if problem.retry:
         remedy += f" The next attempt is at {_format_time(problem.retry)}."
-    return Concern((), HTTPS, reason, problem.detail, remedy)
+    return Concern((), HTTPS, reason, problem.detail, remedy, identity=f"{problem.host} {kind}")
 
 
 def _format_time(unix_time: int) -> str:

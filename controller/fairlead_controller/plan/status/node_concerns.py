@@ -28,6 +28,8 @@ AUTOSCALED_REMEDY = (
     f"Fairlead forgets an autoscaled node after about {GRACE_SECONDS / 60:.0f} minutes, unless it has volumes or a "
     "running kubelet. If the server still exists, run `docker logs fairlead-agent` on it."
 )
+FORGETTING_SECONDS = 1.5 * GRACE_SECONDS
+"""An autoscaled node that is still unreachable after this long cannot be forgotten automatically."""
 CONFIRM_REMEDY = "Review the restore with `fairlead fleet show`, then run `fairlead fleet confirm`."
 
 
@@ -84,6 +86,7 @@ def _build_unreachable_concern(facts: HealthFacts, nodes: Sequence[Node], is_sca
         cure=f"{remedy} {advice}".rstrip(),
         since=min(facts.last_seen.get(node.id, 0.0) for node in nodes),
         may_forget=not advice,
+        min_delay=FORGETTING_SECONDS if is_scaled_down else 0.0,
     )
 
 

@@ -22,13 +22,13 @@ def check_destinations(facts: FleetFacts) -> Iterator[Concern]:
                 f"Fix the service and run `fairlead notify test {item.name}`, or replace the URL with "
                 f"`fairlead notify add URL --name {item.name}{' --heartbeat' if item.is_heartbeat else ''}`."
             )
-            reason = f"Notifications to {item.name} are failing."
+            reason = f"Notifications to {item.name} are failing{' for some recipients' if item.reaches_some else ''}."
             yield Concern((), format_subject(item.name), reason, item.failure, remedy, item.failing_since)
 
 
 def check_holders(facts: FleetFacts) -> Iterator[Concern]:
     """Warn if no node that stores the controller's backup can report the loss of the controller."""
-    has_receivers = any(not item.is_heartbeat for item in facts.destinations)
+    has_receivers = any(not (item.is_heartbeat or item.tenant) for item in facts.destinations)
     can_report = any(Capability.CONTROLLER_ALARM in node.facts.capabilities for node in facts.holders)
     if has_receivers and facts.holders and not can_report:
         yield Concern(

@@ -33,4 +33,5 @@ def _build_concern(task: FailingTask, nodes: tuple[str, ...], program: str, comm
         f"Its latest error was {task.error_type}. Fairlead keeps restarting the task.",
         f"{command} to see the error.",
         task.since,
+        identity=task.name,
     )

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 
 from fairlead_controller.model.backups.volumes import (
     VolumeAction,
@@ -13,7 +15,7 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.status.backup_concerns import MAX_UNCONFIRMED_SECONDS
 from fairlead_controller.plan.status.facts import ClusterFacts
-from fairlead_controller.plan.status.volume_health import FAILURE_SECONDS, BackupProblem, has_failed
+from fairlead_controller.plan.status.volume_health import FAILURE_SECONDS, BackupProblem, VolumeHealth, has_failed
 from fairlead_wire.protocol.volumes import get_copy_path
 
 VOLUME_BACKUP, VOLUME_STORAGE, VOLUME = "volume-backup", "volume-storage", "volume"
@@ -62,19 +64,25 @@ def check_cleanup(facts: ClusterFacts) -> Iterator[Concern]:
 
 def check_backups(facts: ClusterFacts) -> Iterator[Concern]:
     """Warn about volumes whose backups are missing, overdue, failed, unverified, damaged or inconsistent."""
-    cluster = facts.cluster.name
-    for problem, template in _REASONS.items():
+    for problem in _REASONS:
         if affected := [item for item in facts.volumes.volumes if item.problem is problem]:
-            first, claims = affected[0], [item.volume.claim for item in affected]
-            reason = template.format(volumes=f"volume{'s' if len(claims) > 1 else ''} {join_names(claims)}")
-            cause = f"{claims[0]}: {first.error}" if first.error and len(claims) > 1 else first.error
-            remedy = f"Run `fairlead volume backup {claims[0]} --cluster {cluster}` to create and verify a backup."
-            if problem is BackupProblem.SEPARATE:
-                cause = "One freeze for all volumes would take too long. A database may not start from these backups."
-                remedy = "Shorten the freeze, or allow a longer one. See docs/reference/volume-backups.md."
-            elif first.operation and first.operation.is_running:
-                remedy = f"Run `fairlead volume ls --cluster {cluster}` to follow {first.operation.subject}."
-            yield Concern((), VOLUME_BACKUP, reason, cause, remedy)
+            describe = partial(_describe_backups, facts.cluster.name, problem)
+            parts = (replace(describe([item]), identity=f"{item.volume.claim} {problem}") for item in affected)
+            yield replace(describe(affected), parts=tuple(parts))
+
+
+def _describe_backups(cluster: str, problem: BackupProblem, affected: Sequence[VolumeHealth]) -> Concern:
+    first = affected[0]
+    claims = [item.volume.claim for item in affected]
+    reason = _REASONS[problem].format(volumes=f"volume{'s' if len(claims) > 1 else ''} {join_names(claims)}")
+    cause = f"{claims[0]}: {first.error}" if first.error and len(claims) > 1 else first.error
+    remedy = f"Run `fairlead volume backup {claims[0]} --cluster {cluster}` to create and verify a backup."
+    if problem is BackupProblem.SEPARATE:
+        cause = "One freeze for all volumes would take too long. A database may not start from these backups."
+        remedy = "Shorten the freeze, or allow a longer one. See docs/reference/volume-backups.md."
+    elif first.operation and first.operation.is_running:
+        remedy = f"Run `fairlead volume ls --cluster {cluster}` to follow {first.operation.subject}."
+    return Concern((), VOLUME_BACKUP, reason, cause, remedy)
 
 
 def check_locations(facts: ClusterFacts) -> Iterator[Concern]:
@@ -86,7 +94,11 @@ def check_locations(facts: ClusterFacts) -> Iterator[Concern]:
         remedy = f"Run `fairlead volume restore --missing --cluster {cluster}` to find their newest contents."
         if not inventory.repositories:
             remedy += " For a volume without a backup, the command offers an empty volume."
-        yield Concern((), VOLUME, reason, "", remedy)
+        parts = tuple(
+            Concern((), VOLUME, f"Volume {claim} has no directory, or an outdated one.", cure=remedy, identity=claim)
+            for claim in inventory.misplaced
+        )
+        yield Concern((), VOLUME, reason, "", remedy, parts=parts)
 
 
 def check_operations(facts: ClusterFacts) -> Iterator[Concern]:
@@ -133,4 +145,6 @@ def _build_operation_concern(operation: VolumeOperation, state: str, cause: str,
     reason = f"The {operation.action} of volume {operation.claim} {state}."
     if not remedy:
         remedy = f"Run `fairlead volume ls {operation.claim} --cluster {operation.cluster}` to see the volume's state."
-    return Concern((), VOLUME, reason, cause, remedy, operation.updated_at)
+    return Concern(
+        (), VOLUME, reason, cause, remedy, operation.updated_at, identity=f"{operation.claim} {operation.id}"
+    )

@@ -59,6 +59,7 @@ class ControllerAlarm(_message.Message):
     SILENT_UNTIL_FIELD_NUMBER: _builtins.int
     PRECEDING_HOSTS_FIELD_NUMBER: _builtins.int
     PROXIES_FIELD_NUMBER: _builtins.int
+    ALERT_ID_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     """The controller's image, which contains the program that sends the message."""
     title: _builtins.str
@@ -71,6 +72,8 @@ class ControllerAlarm(_message.Message):
     """How long the controller must be unreachable, in seconds."""
     silent_until: _builtins.float
     """The Unix time before which nothing is sent."""
+    alert_id: _builtins.str
+    """The key under which a paging service groups the message with its resolution."""
     @_builtins.property
     def destinations(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlarmDestination]:
         """The destinations."""
@@ -95,10 +98,11 @@ class ControllerAlarm(_message.Message):
         silent_until: _builtins.float = ...,
         preceding_hosts: _abc.Iterable[_builtins.str] | None = ...,
         proxies: _abc.Iterable[_builtins.str] | None = ...,
+        alert_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "controller_node", b"controller_node", "delay_seconds", b"delay_seconds", "destinations", b"destinations", "image", b"image", "preceding_hosts", b"preceding_hosts", "proxies", b"proxies", "silent_until", b"silent_until", "title", b"title"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alert_id", b"alert_id", "body", b"body", "controller_node", b"controller_node", "delay_seconds", b"delay_seconds", "destinations", b"destinations", "image", b"image", "preceding_hosts", b"preceding_hosts", "proxies", b"proxies", "silent_until", b"silent_until", "title", b"title"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

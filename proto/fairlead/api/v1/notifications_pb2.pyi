@@ -30,6 +30,7 @@ class Destination(_message.Message):
     HEARTBEAT_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     FAILURE_TIME_FIELD_NUMBER: _builtins.int
+    TENANT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the destination, such as `slack`."""
     service: _builtins.str
@@ -38,6 +39,8 @@ class Destination(_message.Message):
     """Whether the controller requests the URL every minute, instead of sending messages."""
     failure: _builtins.str
     """The error of the latest delivery. Empty if it succeeded."""
+    tenant: _builtins.str
+    """The tenant whose concerns the destination receives, as `CLUSTER/TENANT`. Empty for all concerns of the fleet."""
     @_builtins.property
     def failure_time(self) -> _timestamp_pb2.Timestamp:
         """The time of the first failure since the last success."""
@@ -50,10 +53,11 @@ class Destination(_message.Message):
         heartbeat: _builtins.bool = ...,
         failure: _builtins.str = ...,
         failure_time: _timestamp_pb2.Timestamp | None = ...,
+        tenant: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure_time", b"failure_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "failure_time", b"failure_time", "heartbeat", b"heartbeat", "name", b"name", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "failure_time", b"failure_time", "heartbeat", b"heartbeat", "name", b"name", "service", b"service", "tenant", b"tenant"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -129,8 +133,11 @@ class GetNotificationSettingsResponse(_message.Message):
     DESTINATIONS_FIELD_NUMBER: _builtins.int
     SILENCES_FIELD_NUMBER: _builtins.int
     PATCH_CHECK_ENABLED_FIELD_NUMBER: _builtins.int
+    SUPPORTS_TENANTS_FIELD_NUMBER: _builtins.int
     patch_check_enabled: _builtins.bool
     """Whether the controller checks for newer patches every day."""
+    supports_tenants: _builtins.bool
+    """Whether the controller knows `AddDestinationRequest.tenant`. A controller before version 0.6.0 ignores that field."""
     @_builtins.property
     def destinations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Destination]:
         """All destinations."""
@@ -145,10 +152,11 @@ class GetNotificationSettingsResponse(_message.Message):
         destinations: _abc.Iterable[Global___Destination] | None = ...,
         silences: _abc.Iterable[Global___Silence] | None = ...,
         patch_check_enabled: _builtins.bool = ...,
+        supports_tenants: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "patch_check_enabled", b"patch_check_enabled", "silences", b"silences"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "patch_check_enabled", b"patch_check_enabled", "silences", b"silences", "supports_tenants", b"supports_tenants"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -164,6 +172,7 @@ class AddDestinationRequest(_message.Message):
     URL_FIELD_NUMBER: _builtins.int
     HEARTBEAT_FIELD_NUMBER: _builtins.int
     SKIP_TEST_FIELD_NUMBER: _builtins.int
+    TENANT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the destination. A destination with this name is replaced. Default: derived from the URL's scheme."""
     url: _builtins.str
@@ -172,6 +181,10 @@ class AddDestinationRequest(_message.Message):
     """Whether the URL belongs to a heartbeat service."""
     skip_test: _builtins.bool
     """Whether to store the destination without sending a test message."""
+    tenant: _builtins.str
+    """Sends only the concerns of this tenant, as its members see them. Use `CLUSTER/TENANT`, or `TENANT` if only one
+    cluster has it. Deleting the tenant removes the destination. Default: all concerns of the fleet.
+    """
     def __init__(
         self,
         *,
@@ -179,10 +192,11 @@ class AddDestinationRequest(_message.Message):
         url: _builtins.str = ...,
         heartbeat: _builtins.bool = ...,
         skip_test: _builtins.bool = ...,
+        tenant: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat", b"heartbeat", "name", b"name", "skip_test", b"skip_test", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat", b"heartbeat", "name", b"name", "skip_test", b"skip_test", "tenant", b"tenant", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -158,4 +158,6 @@ def check_credentials(facts: FleetFacts) -> Iterator[Concern]:
         if credential.pool and credential.expires_at <= now:
             verb = "was revoked or expired"
         reason = f"{subject.format_map(vars(credential))} {verb} at {format_utc_time(credential.expires_at)}."
-        yield Concern((), CREDENTIALS, reason, cure=fix.format_map(vars(credential)), cluster=credential.cluster)
+        cure = fix.format_map(vars(credential))
+        identity = f"{credential.kind} {credential.name}"
+        yield Concern((), CREDENTIALS, reason, cure=cure, cluster=credential.cluster, identity=identity)

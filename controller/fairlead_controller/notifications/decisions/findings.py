@@ -1,0 +1,128 @@
+"""Turns the result of the status checks into findings with stable keys, for the fleet and for tenants."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+from fairlead_controller.model.applications import ApplicationStatus
+from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.notifications import ConcernKey, Tier
+from fairlead_controller.plan.status import application_concerns
+from fairlead_controller.plan.status.application_concerns import SITE_DOWN, WORKLOAD_NOT_READY
+from fairlead_controller.plan.status.checks import (
+    APPLICATION_CODES,
+    CODES_SKIPPED_BY_RESTORE,
+    NODE_UNREACHABLE,
+    QUORUM_LOST,
+    get_tier,
+)
+from fairlead_wire.protocol.applications import ApplicationReport, TenantReport
+
+_VOLUME_CODES = frozenset({"volume-not-backed-up", "volume-missing", "volume-operation-unfinished"})
+"""The identity of these concerns starts with the namespace of the claim."""
+
+
+@dataclass(frozen=True)
+class ClusterInputs:
+    """What the concerns do not show about a cluster. `tenants` has the namespaces of the tenants with a destination."""
+
+    name: str
+    applications: ApplicationStatus
+    is_restoring: bool = False
+    tenants: Mapping[str, Collection[str]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Findings:
+    """One look at the fleet.
+
+    - `present`: the concerns, in the order of display.
+    - `starting`: those among them that are sites whose pods are still within their time to start.
+    - `unchecked`: the cluster and the code of each check that was skipped or had no complete input.
+    - `explained`: the failing workloads whose concern is replaced by that of their site.
+    """
+
+    present: Mapping[ConcernKey, Concern] = field(default_factory=dict)
+    starting: Collection[ConcernKey] = ()
+    unchecked: Collection[tuple[str, str]] = ()
+    explained: Collection[ConcernKey] = ()
+
+    def may_hide(self, key: ConcernKey) -> bool:
+        """Return whether an absent concern can still exist. A check without its input reports nothing."""
+        if get_tier(key.code) is Tier.SERVER:
+            return False
+        is_blind = key.node in self._unreachable_nodes or key.cluster in self._clusters_without_quorum
+        is_superseded = replace(key, code="") in self._failing_subjects or key in self.explained
+        return is_blind or is_superseded or (key.cluster, key.code) in self.unchecked
+
+    @cached_property
+    def _unreachable_nodes(self) -> set[str]:
+        return {key.node for key in self.present if key.code == NODE_UNREACHABLE}
+
+    @cached_property
+    def _clusters_without_quorum(self) -> set[str]:
+        return {key.cluster for key in self.present if key.code == QUORUM_LOST}
+
+    @cached_property
+    def _failing_subjects(self) -> set[ConcernKey]:
+        return {replace(key, code="") for key in self.present if get_tier(key.code).is_failure}
+
+
+def collect_findings(concerns: Iterable[Concern], clusters: Sequence[ClusterInputs]) -> Findings:
+    """Return the findings for the fleet's concerns, and for each tenant's own view of its applications."""
+    present = dict(_assign_keys(concerns))
+    starting: dict[ConcernKey, Concern] = {}
+    explained: set[ConcernKey] = set()
+    for cluster in clusters:
+        if cluster.is_restoring:
+            continue
+        for name, namespaces in cluster.tenants.items():
+            present |= _select_volumes(present, cluster.name, f"{cluster.name}/{name}", namespaces)
+        for tenant, report in _list_reports(cluster):
+            if isinstance(report, TenantReport):
+                present.update(_assign_keys(application_concerns.check_tenant(report), cluster.name, tenant))
+            if not cluster.applications.failures:  # an old report does not show that a start continues
+                sites = application_concerns.list_starting_sites(report.sites)
+                starting.update(_assign_keys((replace(site, code=SITE_DOWN) for site in sites), cluster.name, tenant))
+            failing = (item.name for item in report.workloads if item.state.is_failing)
+            explained.update(ConcernKey(WORKLOAD_NOT_READY, cluster.name, name, tenant=tenant) for name in failing)
+    unchecked = {(cluster.name, code) for cluster in clusters for code in _list_unchecked_codes(cluster)}
+    return Findings(present | starting, starting.keys(), unchecked, explained)
+
+
+def _assign_keys(
+    concerns: Iterable[Concern], cluster: str = "", tenant: str = ""
+) -> Iterator[tuple[ConcernKey, Concern]]:
+    """Yield a key for each part and each node of the concerns. A part keeps the subject of its summary."""
+    for whole in concerns:
+        for part in whole.parts or (whole,):
+            concern = replace(part, code=whole.code, cluster=whole.cluster or cluster, subject=whole.subject)
+            for node in concern.nodes or ("",):
+                yield ConcernKey(concern.code, concern.cluster, part.identity or part.subject, node, tenant), concern
+
+
+def _list_reports(cluster: ClusterInputs) -> Iterator[tuple[str, ApplicationReport | TenantReport]]:
+    """Yield the fleet's report with an empty name, and those of the tenants that have a destination."""
+    if report := cluster.applications.report:
+        yield "", report
+        yield from ((f"{cluster.name}/{own.name}", own) for own in report.tenants if own.name in cluster.tenants)
+
+
+def _select_volumes(
+    present: Mapping[ConcernKey, Concern], cluster: str, tenant: str, namespaces: Collection[str]
+) -> dict[ConcernKey, Concern]:
+    """Return the concerns about a tenant's volumes. Their causes and fixes can name nodes, so they are replaced."""
+    cure = "Run `fairlead volume ls` to see the volume's state. If you cannot fix it, contact a fleet admin."
+    return {
+        replace(key, tenant=tenant): replace(concern, cause="", cure=cure)
+        for key, concern in present.items()
+        if key.code in _VOLUME_CODES and key.cluster == cluster and key.subject.partition("/")[0] in namespaces
+    }
+
+
+def _list_unchecked_codes(cluster: ClusterInputs) -> frozenset[str]:
+    report = cluster.applications.report
+    codes = CODES_SKIPPED_BY_RESTORE if cluster.is_restoring else frozenset()
+    return codes | APPLICATION_CODES if report is None or application_concerns.is_cut(report) else codes

@@ -1,0 +1,129 @@
+"""Compares the alerts with what a destination was last told, and decides when it gets the next message.
+
+There is no queue. A message is always written from the current alerts, so a destination that was unavailable gets one
+message for each topic. The intervals between messages are the only protection against a storm.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from fairlead_controller.model.notifications import Alert, Destination, Silence, Tier, Topic
+from fairlead_controller.notifications.decisions.alerts import is_silenced
+from fairlead_controller.notifications.decisions.messages import Update
+from fairlead_controller.notifications.decisions.timers import WARM_UP_SECONDS, Timers
+from fairlead_controller.plan.status.checks import NOTIFICATION_FAILING, QUORUM_LOST
+from fairlead_controller.plan.status.notification_concerns import format_subject
+
+MIN_INTERVAL_SECONDS = 60.0
+FOLLOW_UP_INTERVAL_SECONDS = 300.0
+"""The interval for a further concern of an open topic, unless it is a site, a server or the quorum."""
+PARTIAL_END_SECONDS = 180.0
+"""While other alerts remain, an end waits this long for theirs."""
+MIN_RETRY_SECONDS = 30.0
+MAX_RETRY_SECONDS = 600.0
+UNCONFIRMED_RETRY_FACTOR = 8
+"""A message without a response may have arrived, so the pause before a repetition grows without a limit."""
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """The latest delivery for one destination and topic. `at` and `failing_since` are uptimes.
+
+    `changed_at` is that of the update. `failing_since` is None after a success.
+    """
+
+    at: float
+    changed_at: float
+    failing_since: float | None = None
+    is_unconfirmed: bool = False
+
+
+def list_updates(
+    alerts: Sequence[Alert], destination: Destination, timers: Timers, silences: Sequence[Silence]
+) -> Iterator[Update]:
+    """Yield an update for each topic in which the destination has missed something, failures first."""
+    own = [alert for alert in alerts if _is_addressed(alert, destination)]
+    for topic in Topic:
+        related = [alert for alert in own if alert.tier.topic is topic]
+        update = _compare_alerts(related, destination, topic, timers, silences)
+        if update.news or update.ended:
+            yield update
+
+
+def _compare_alerts(
+    alerts: Sequence[Alert], destination: Destination, topic: Topic, timers: Timers, silences: Sequence[Silence]
+) -> Update:
+    missed = [alert for alert in alerts if destination.name not in alert.told]
+    news = [alert for alert in missed if not alert.ended_at and _is_news(alert, timers, silences)]
+    known = [alert for alert in alerts if not alert.ended_at and destination.name in alert.told]
+    return Update(destination, topic, news, known, [alert for alert in missed if alert.ended_at])
+
+
+def is_ready(update: Update, previous: Attempt | None, timers: Timers, now: float) -> bool:
+    """Return whether an update has waited long enough. A changed update does not wait for the pause after a failure."""
+    remains = any(not timers.has_cleared(alert.key) for alert in update.known)
+    if remains and not update.news and now - min(alert.ended_at for alert in update.ended) < PARTIAL_END_SECONDS:
+        return False
+    if previous is None:
+        return True
+    elapsed = timers.uptime - previous.at
+    if previous.failing_since is None:
+        is_follow_up = remains and not any(map(_is_urgent, (*update.news, *update.ended)))
+        return elapsed >= (FOLLOW_UP_INTERVAL_SECONDS if is_follow_up else MIN_INTERVAL_SECONDS)
+    return elapsed >= (_get_retry_pause(previous) if update.changed_at == previous.changed_at else MIN_RETRY_SECONDS)
+
+
+def record_deliveries(alerts: Sequence[Alert], delivered: Iterable[Update]) -> list[Alert]:
+    """Return the alerts after these updates have arrived."""
+    by_key = {alert.key: alert for alert in alerts}
+    for update in delivered:
+        for key in (alert.key for alert in (*update.news, *update.ended)):
+            by_key[key] = replace(by_key[key], told=(*by_key[key].told, update.destination.name))
+    return list(by_key.values())
+
+
+def adjust_destinations(alerts: Sequence[Alert], known: Collection[str], current: Sequence[Destination]) -> list[Alert]:
+    """Forget the removed destinations. A new one gets the open alerts, but not the ends of earlier ones."""
+    names = {item.name for item in current}
+    tenants = {item.tenant for item in current}
+    added = sorted(names.difference(known))
+    adjusted = []
+    for alert in alerts:
+        told = [name for name in alert.told if name in names]
+        if alert.ended_at:
+            told += added
+        if alert.key.tenant in tenants:
+            adjusted.append(replace(alert, told=tuple(dict.fromkeys(told))))
+    return adjusted
+
+
+def _is_addressed(alert: Alert, destination: Destination) -> bool:
+    """A destination hears of its own failure only while some of its recipients still get messages."""
+    key = alert.key
+    is_own_failure = (key.code, key.subject) == (NOTIFICATION_FAILING, format_subject(destination.name))
+    return key.tenant == destination.tenant and (
+        not is_own_failure or (destination.reaches_some and not alert.ended_at)
+    )
+
+
+def _is_news(alert: Alert, timers: Timers, silences: Sequence[Silence]) -> bool:
+    """An alert whose concern has just disappeared waits for its end, except for that of a site."""
+    if is_silenced(alert.key, silences):
+        return False
+    if alert.key in timers.findings.present:
+        return True
+    is_clearing = timers.get_absence(alert.key) > 0 and not timers.has_cleared(alert.key)
+    return timers.uptime >= WARM_UP_SECONDS and (alert.tier is Tier.SITE or not is_clearing)
+
+
+def _is_urgent(alert: Alert) -> bool:
+    return alert.tier in (Tier.SITE, Tier.SERVER) or alert.key.code == QUORUM_LOST
+
+
+def _get_retry_pause(attempt: Attempt) -> float:
+    failing = attempt.at - (attempt.failing_since or 0.0)
+    if attempt.is_unconfirmed:
+        return UNCONFIRMED_RETRY_FACTOR * max(failing, MIN_RETRY_SECONDS)
+    return min(max(failing, MIN_RETRY_SECONDS), MAX_RETRY_SECONDS)
