@@ -1,4 +1,4 @@
-"""Checks that a lasting fault causes one message and one resolution, and that a planned operation causes none.
+"""Checks that a lasting fault causes a message and a resolution, and that a harmless planned operation causes none.
 
 Warnings and advice are printed, but not judged. Their delays are longer than most steps, so they belong to no step.
 """
@@ -6,15 +6,18 @@ Warnings and advice are printed, but not judged. Their delays are longer than mo
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from math import inf
 
+from fairlead_controller.notifications.decisions.messages import FLAPPING_NOTE
 from fairlead_testing.notification_receivers import Received, Receivers
 from fairlead_testing.soak.history import Check, Problem
 
-FAILURE, RESOLVED = "Failure", "Resolved"
+FAILURE, PARTLY_RESOLVED, RESOLVED = "Failure", "Partly resolved", "Resolved"
+MAX_MESSAGES = 5
+"""The cause, a site and another consequence that follow later, a partial resolution, and the final one."""
 LASTING_FAULT_SECONDS = 180
 """A fault of this length has outlasted its delay. A shorter one may cause a message, but does not have to."""
 WAIT_SECONDS = 300
@@ -34,25 +37,42 @@ class Fault:
         return self.is_awaited or (self.is_harmful and self.ended - self.started >= LASTING_FAULT_SECONDS)
 
 
-def check_messages(receiver: str, messages: Sequence[Received], fault: Fault | None) -> list[Problem]:
-    """Return a problem unless a receiver got the expected messages during a step. Without a fault, it was planned."""
-    allowed: list[list[str]] = []
-    if fault is None or not fault.requires_message:
-        allowed.append([])
-    if fault is not None:
-        allowed.append([FAILURE, RESOLVED])
-    if [message.label for message in messages] not in allowed:
-        titles = [message.title for message in messages]
-        return [Problem(Check.NOTIFICATIONS, f"the {receiver} receiver got {titles}, but expected one of {allowed}")]
-    if messages and "Next step: " not in messages[0].body:
-        return [Problem(Check.NOTIFICATIONS, f"the {receiver} message has no next step: {messages[0].body}")]
-    return []
+def check_messages(
+    receiver: str,
+    messages: Sequence[Received],
+    fault: Fault | None,
+    harmed: Collection[str] = (),
+    is_flapping: bool = False,
+) -> list[Problem]:
+    """Return a problem unless a receiver got the expected messages during a step. Without a fault, it was planned.
+
+    A planned step may report only the `harmed` sites. While a concern `is_flapping`, no resolution is complete.
+    """
+    problem = ""
+    if not messages:
+        problem = "no message" if fault and fault.requires_message else ""
+    elif fault is None and not all(any(site in message.title for site in harmed) for message in messages):
+        problem = "a message about a planned operation"
+    elif messages[0].label != FAILURE or "Next step: " not in messages[0].body:
+        problem = "no failure with a next step"
+    elif not _is_resolved(messages, is_flapping):
+        problem = "no resolution"
+    elif len(messages) > MAX_MESSAGES:
+        problem = "too many messages"
+    titles = [message.title for message in messages]
+    return [Problem(Check.NOTIFICATIONS, f"the {receiver} receiver got {problem}: {titles}")] if problem else []
 
 
 def select_failures(messages: Sequence[Received]) -> list[Received]:
-    """Return the failures and the resolutions, except for the resolutions of warnings."""
-    warnings = {item.title.replace("] Warning:", f"] {RESOLVED}:", 1) for item in messages if item.label == "Warning"}
-    return [item for item in messages if item.label in (FAILURE, RESOLVED) and item.title not in warnings]
+    """Return the failures and their resolutions."""
+    labels = (FAILURE, PARTLY_RESOLVED, RESOLVED)
+    return [item for item in messages if item.label in labels and not item.body.startswith("This warning")]
+
+
+def _is_resolved(messages: Sequence[Received], is_flapping: bool) -> bool:
+    if not messages or messages[-1].label == RESOLVED:
+        return True
+    return is_flapping and (messages[-1].label == PARTLY_RESOLVED or FLAPPING_NOTE in messages[-1].body)
 
 
 class Inbox:
@@ -73,11 +93,17 @@ class Inbox:
         yield
         fault.ended = time.time()
 
-    def wait_for_message(self) -> None:
-        """Keep the fault until both receivers have its message. A missing message is a problem of the step."""
+    def wait_for_message(self, *terms: str) -> None:
+        """Keep the fault until both receivers have a message with all `terms` in its title."""
+
+        def has_arrived() -> bool:
+            received = self._list_failures().values()
+            return all(any(all(term in item.title for term in terms) for item in items) for items in received)
+
         assert self._fault is not None
         self._fault.is_awaited = True
-        _wait_until(lambda: all(self._list_failures().values()))
+        _wait_until(has_arrived)
+        assert has_arrived(), f"no message has {terms} in its title: {self._list_failures()}"
 
     def has_warning(self, code: str) -> bool:
         """Return whether both receivers got a warning with this code during the step."""
@@ -90,13 +116,13 @@ class Inbox:
         """Wait until each failure that was reported in this step is resolved. Most steps do not wait."""
 
         def is_resolved() -> bool:
-            received = [[item.label for item in messages] for messages in self._list_failures().values()]
-            failures = max(labels.count(FAILURE) for labels in received)
-            return all(labels.count(RESOLVED) >= failures for labels in received)
+            received = self._list_failures().values()
+            is_resolved = all(_is_resolved(messages, self._is_flapping()) for messages in received)
+            return is_resolved and len(set(map(bool, received))) == 1
 
         _wait_until(is_resolved)
 
-    def finish_step(self) -> tuple[list[Problem], float | None]:
+    def finish_step(self, harmed: Collection[str] = ()) -> tuple[list[Problem], float | None]:
         """Print the step's messages. Return its problems, and the seconds from its fault to the first message."""
         by_receiver = self._list_failures()
         for receiver, messages in self._messages.items():
@@ -105,9 +131,17 @@ class Inbox:
         fault = self._fault
         self._since = time.time()
         self._fault = None
-        problems = [item for name, messages in by_receiver.items() for item in check_messages(name, messages, fault)]
+        problems = [
+            item
+            for name, messages in by_receiver.items()
+            for item in check_messages(name, messages, fault, harmed, self._is_flapping())
+        ]
         times = [item.time for messages in by_receiver.values() for item in messages if item.label == FAILURE]
         return problems, min(times) - fault.started if fault and times else None
+
+    def _is_flapping(self) -> bool:
+        """A long soak test stops the same site or server often enough to count as flapping."""
+        return any(FLAPPING_NOTE in item.body for item in list(self._messages["webhook"]))
 
     def _list_failures(self) -> dict[str, list[Received]]:
         return {

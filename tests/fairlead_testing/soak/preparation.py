@@ -31,7 +31,7 @@ def run_soak_lab(provide: Callable[[Path], None], install: Callable[[Soak], None
             soak.save_model()
         host = str(network.require_addresses(LAB).host)
         with run_s3_server(host, LAB.directory, is_persistent=True) as s3, run_receivers(host) as receivers:
-            # Without destinations, a kept lab forgets the open incidents of the previous run.
+            # Without destinations, a kept lab forgets the open alerts of the previous run.
             for destination in user.json("fairlead notify ls").get("destinations", ()):
                 user.run(f"fairlead notify rm {destination['name']}")
             user.run(f"fairlead notify add '{receivers.smtp_url}' --name email")

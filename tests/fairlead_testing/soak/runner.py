@@ -10,6 +10,7 @@ from pathlib import Path
 from random import Random
 
 from fairlead_testing.soak import checks
+from fairlead_testing.soak.application import SITE_HOST, STORE_HOST
 from fairlead_testing.soak.cluster import Soak
 from fairlead_testing.soak.history import (
     History,
@@ -22,6 +23,8 @@ from fairlead_testing.soak.history import (
     measure_error_seconds,
 )
 from fairlead_testing.soak.step import Step
+
+SITES = {Probe.SITE: SITE_HOST, Probe.VOLUME: STORE_HOST}
 
 
 @dataclass
@@ -52,7 +55,8 @@ def run_step(soak: Soak, record: StepRecord, seed: int) -> list[Problem]:
         soak.inbox.wait_for_resolution()
     finally:
         record.history = soak.workload.finish_history()
-        notification_problems, record.message_seconds = soak.inbox.finish_step()
+        harmed = [host for probe, host in SITES.items() if record.history.list_failures(probe)]
+        notification_problems, record.message_seconds = soak.inbox.finish_step(harmed)
         record.history.problems += notification_problems
         record.seconds = time.monotonic() - started
         soak.model.acknowledged += record.history.list_acknowledged()

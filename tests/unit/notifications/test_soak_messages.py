@@ -10,8 +10,8 @@ from fairlead_testing.soak.notifications import Fault, Inbox, check_messages
 PAIR = ("Failure", "Resolved")
 
 
-def build(label, summary="web-2 is unreachable"):
-    return Received(time.time() + 0.001, f"[Fairlead main] {label}: {summary}", "Next step: Check it.")
+def build(label, summary="web-2 is unreachable", body="Next step: Check it."):
+    return Received(time.time() + 0.001, f"[Fairlead main] {label}: {summary}", body)
 
 
 @pytest.mark.parametrize(
@@ -24,11 +24,21 @@ def build(label, summary="web-2 is unreachable"):
         ((), Fault(0, 200), False),
         ((), Fault(0, 60, is_awaited=True), False),
         (PAIR[:1], Fault(0, 200), False),
-        (PAIR * 2, Fault(0, 200), False),
+        (("Failure", *PAIR), Fault(0, 200), True),
+        (("Failure", "Partly resolved"), Fault(0, 200), False),
+        (PAIR * 3, Fault(0, 200), False),
     ],
 )
-def test_only_a_fault_causes_one_message_and_one_resolution(labels, fault, is_accepted):
+def test_only_a_fault_causes_a_message_and_a_resolution(labels, fault, is_accepted):
     assert (not check_messages("SMTP", [*map(build, labels)], fault)) == is_accepted
+
+
+def test_a_planned_step_may_report_only_a_site_that_it_has_harmed():
+    messages = [build(label, "Site shop.test is down") for label in PAIR]
+    assert [bool(check_messages("SMTP", messages, None, [site])) for site in ("shop.test", "blog.test")] == [
+        False,
+        True,
+    ]
 
 
 def test_a_step_has_a_latency_and_ignores_warnings():
@@ -36,7 +46,11 @@ def test_a_step_has_a_latency_and_ignores_warnings():
     inbox = Inbox(receivers)
     with inbox.expect_fault():
         for messages in (receivers.emails, receivers.posts):
-            messages += [build("Warning", "disk"), *map(build, PAIR), build("Resolved", "disk")]
+            messages += [
+                build("Warning", "disk"),
+                *map(build, PAIR),
+                build("Resolved", "disk", "This warning has ended."),
+            ]
         inbox.wait_for_message()
     inbox.wait_for_resolution()
     problems, seconds = inbox.finish_step()

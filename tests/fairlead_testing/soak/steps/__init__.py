@@ -1,6 +1,7 @@
 """All steps of the soak test. Each module ends with its `STEPS`."""
 
 from fairlead_testing.soak.steps import (
+    alerts,
     faults,
     ingress,
     maintenance,
@@ -12,5 +13,5 @@ from fairlead_testing.soak.steps import (
     upgrades,
 )
 
-_MODULES = (upgrades, maintenance, rotations, restores, servers, faults, pod_network, ingress, tenants)
+_MODULES = (upgrades, maintenance, rotations, restores, servers, faults, pod_network, ingress, tenants, alerts)
 STEPS = [step for module in _MODULES for step in module.STEPS]
