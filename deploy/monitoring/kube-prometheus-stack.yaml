@@ -34,3 +34,10 @@ coreDns:
     selector: {matchLabels: {fairlead.dev/metrics: coredns}}
     jobLabel: fairlead.dev/metrics
     bearerTokenFile: ""      # Do not send the token over plain HTTP.
+prometheus:
+  additionalServiceMonitors:
+    - name: fairlead-traefik
+      namespaceSelector: {matchNames: [fairlead-ingress]}
+      selector: {matchLabels: {fairlead.dev/metrics: traefik}}
+      jobLabel: fairlead.dev/metrics
+      endpoints: [{port: http-metrics, honorLabels: true}]    # Keep Traefik's own `service` label.

@@ -9,7 +9,15 @@ from pathlib import Path
 import pytest
 
 from fairlead_cli.lab import network
-from fairlead_testing.lab.workloads import build_ingress, build_object, build_pod, build_service, eventually
+from fairlead_testing.lab.workloads import (
+    DROPPED,
+    OPEN,
+    build_ingress,
+    build_object,
+    build_pod,
+    build_service,
+    eventually,
+)
 
 BASIC_AUTH = Path(__file__).parents[2] / "docs/examples/basic-auth.yaml"
 NGINX = "nginx.ingress.kubernetes.io"
@@ -96,3 +104,51 @@ def test_ingress_supports_allow_lists_basic_auth_and_external_names(lab, user):
     statuses = {name: fetch_status(address, name) for name in middlewares}
     assert statuses == {"lab": 200, "office": 403, "staff": 401, "typo": 404}
     assert fetch_status(address, "staff", "wrong") == 401
+
+
+@pytest.fixture
+def tenant(lab):
+    """kubectl in the namespace of a tenant, in a cluster that exposes its components to Prometheus."""
+    lab.apply(tenants={"shop": {"domains": ["example.internal"]}}, monitoring={"exposeComponents": True})
+    yield lab.kubectl.in_namespace("shop")
+    lab.apply()
+    lab.kubectl("delete", "namespace", "shop")
+
+
+def test_server_errors_and_failed_cron_jobs_are_reported_and_tenants_cannot_read_the_metrics(lab, tenant, pod):
+    config = "events {} http { server { if ($host ~ ^scanned) { return 404; } return 500; } }"
+    script = f"echo '{config}' >/tmp/nginx.conf; exec nginx -c /tmp/nginx.conf -g 'daemon off;'"
+    gateway = {"namespace": "fairlead-ingress", "name": "traefik"}
+    route = {"hostnames": ["routed.example.internal"], "rules": [{"backendRefs": [{"name": "web", "port": 80}]}]}
+    job = {"backoffLimit": 0, "template": {"spec": build_pod("dump", script="exit 1", restartPolicy="Never")["spec"]}}
+    tenant.apply_objects(
+        build_pod("web", script=script),
+        build_service("web"),
+        build_ingress("web", {"broken.example.internal": "web", "scanned.example.internal": "web"}),
+        build_object("HTTPRoute", "web", "gateway.networking.k8s.io/v1", parentRefs=[gateway], **route),
+        build_object("CronJob", "dump", "batch/v1", schedule="@yearly", jobTemplate={"spec": job}),
+    )
+    tenant("create", "job", "dump-1", "--from=cronjob/dump")
+    address = tenant.get_ip_address("ingress/web")
+    ingress = lab.kubectl.in_namespace("fairlead-ingress")
+    traefik = ingress.read("endpoints/fairlead-traefik-metrics", ".subsets[0].addresses[0].ip")
+    assert (tenant.connect("web", traefik, 80), tenant.connect("web", traefik, 9100)) == (OPEN, DROPPED)
+    assert lab.kubectl.connect(pod, traefik, 9100) == OPEN
+
+    def visit_and_list_warnings():
+        for name in ("broken", "scanned", "routed") * 3:
+            fetch_status(address, name)
+        warnings = {(item["code"], item["subject"]) for item in lab.json("status")["warnings"]}
+        return {item for item in warnings if item[0] in ("site-errors", "cronjob-failed")}
+
+    expected = {("site-errors", f"{name}.example.internal") for name in ("broken", "routed")}
+    expected.add(("cronjob-failed", "shop/dump"))
+    eventually(lambda: visit_and_list_warnings() == expected, "the failures are reported", seconds=240)
+    sites = {site["hostname"]: site for site in lab.json("status")["clusters"][0]["applications"]["sites"]}
+    scanned = sites["scanned.example.internal"]
+    assert (scanned["state"], scanned["recent_requests"]["total"] > 0) == ("up", True)
+    assert lab.json("why", "broken.example.internal")[0]["facts"][-1]["component"] == "server-errors"
+    for command in (["status"], ["why", "broken.example.internal"], ["why", "shop/dump"]):
+        lab.run(*command)
+    tenant("logs", "pod/web")
+    tenant("logs", "-l", "job-name=dump-1")

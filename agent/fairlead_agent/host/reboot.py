@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fairlead_agent.effects import HostFailure, PermanentFailure
+from fairlead_agent.host.boot_history import BootHistory
 from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.paths import HostPaths
 from fairlead_wire.protocol.facts import Facts
@@ -42,7 +43,7 @@ class HostRebooter:
 
     `record` is the file that stores the last operation and the boot in which it requested the reboot. `refusal` is the
     reason why the node policy forbids reboots, or empty. `run` runs a program of the host. `prepare` runs before the
-    reboot of an operation.
+    reboot of an operation. `boots` learns that the next boot is planned.
     """
 
     paths: HostPaths
@@ -52,6 +53,7 @@ class HostRebooter:
     run: Callable[[Sequence[str]], Awaitable[None]]
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
     prepare: Callable[[], Awaitable[None]] | None = None
+    boots: BootHistory | None = None
 
     async def reboot_once(self, operation_id: str) -> None:
         """Return if the server has rebooted for this operation. Otherwise reboot it, which ends this process.
@@ -114,6 +116,8 @@ class HostRebooter:
 
     async def _request_reboot(self, command: Sequence[str]) -> None:
         _log.info("rebooting the server with `%s`", " ".join(command))
+        if self.boots:
+            self.boots.expect_reboot()
         try:
             await self.run(command)
         except HostFailure as failure:

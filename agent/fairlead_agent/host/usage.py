@@ -32,7 +32,9 @@ class UsageMeter:
         disk_paths: Callable[[], Mapping[str, str]],
         proc: Path = Path("/proc"),
         list_failing_tasks: Callable[[], tuple[FailingTask, ...]] = tuple,
+        list_unplanned_boots: Callable[[], tuple[float, ...]] = tuple,
     ) -> None:
+        self._list_unplanned_boots = list_unplanned_boots
         self._list_failing_tasks = list_failing_tasks
         self._paths = paths
         self._disk_paths = disk_paths
@@ -54,7 +56,8 @@ class UsageMeter:
         total = self._ticks[1] - previous_ticks[1]
         cpu_permille = min(max(round(1000 * busy / total), 0), 1000) if total > 0 else 0
         cpu_ms = round(time.process_time() * 1000)
-        return Usage(cpu_permille, memory, disks, agent_memory, cpu_ms, self._list_failing_tasks())
+        boots = self._list_unplanned_boots()
+        return Usage(cpu_permille, memory, disks, agent_memory, cpu_ms, self._list_failing_tasks(), boots)
 
     async def _measure_disks(self, seconds: float) -> tuple[Disk, ...]:
         """Return the usage of the disks that respond within `seconds`.

@@ -10,6 +10,7 @@ from fairlead.agent.v1 import applications_pb2
 from fairlead_agent.host.pod_sockets import list_pod_sockets
 from fairlead_agent.http_client import HttpClient
 from fairlead_agent.kubernetes.client import KubernetesApi
+from fairlead_agent.pod_network.request_counters import read_request_counters
 from fairlead_wire.applications.reading import read_objects
 from fairlead_wire.applications.summary import summarize_applications
 from fairlead_wire.protocol.applications import SummaryRequest
@@ -38,3 +39,11 @@ async def list_sockets(request: applications_pb2.ListPodSockets) -> applications
     """Return the listening ports of pods on this node."""
     pods = await asyncio.to_thread(list_pod_sockets, frozenset(request.uids))
     return applications_pb2.PodSocketList(pods=[to_message(pod, applications_pb2.PodSockets) for pod in pods])
+
+
+async def read_counters(request: applications_pb2.ReadRequestCounters) -> applications_pb2.RequestCounters:
+    """Return the request counters of a Traefik pod on this node. Raises `HostFailure`."""
+    counters = await asyncio.to_thread(read_request_counters, request.address)
+    return applications_pb2.RequestCounters(
+        routers=[to_message(counter, applications_pb2.RouterCounter) for counter in counters]
+    )

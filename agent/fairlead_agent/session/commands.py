@@ -50,7 +50,7 @@ from fairlead_wire.protocol.verification import RehearsalRequest
 _log = logging.getLogger(__name__)
 T = TypeVar("T")
 Result = session_pb2.InstructionResult
-_APPLICATION_COMMANDS = ("summarize_applications", "list_pod_sockets")
+_APPLICATION_COMMANDS = ("summarize_applications", "list_pod_sockets", "read_request_counters")
 _REPEATED_COMMANDS = (
     "upgrade_agent",
     "list_objects",
@@ -102,6 +102,7 @@ class CommandHandlers:
         self._handlers: dict[str, Callable[[ControllerCommand], Awaitable[Result]]] = {
             "show_assignment": _show_assignment,
             "list_pod_sockets": _list_pod_sockets,
+            "read_request_counters": _read_request_counters,
         }
         self._register(inspector, inspect_host=_inspect_host)
         self._register(
@@ -226,6 +227,10 @@ async def _delete_returned_nodes(apiserver: HttpClient, command: ControllerComma
 async def _summarize_applications(apiserver: HttpClient, command: ControllerCommand) -> Result:
     request = command.instruction.summarize_applications
     return Result(applications=await application_commands.build_report(apiserver, request))
+
+
+async def _read_request_counters(command: ControllerCommand) -> Result:
+    return Result(request_counters=await application_commands.read_counters(command.instruction.read_request_counters))
 
 
 async def _list_pod_sockets(command: ControllerCommand) -> Result:

@@ -26,6 +26,7 @@ from fairlead_agent.config import (
     get_agent_version,
 )
 from fairlead_agent.effects import HostFailure, Policy
+from fairlead_agent.host.boot_history import BootHistory
 from fairlead_agent.host.docker_root import find_docker_root
 from fairlead_agent.host.facts import RESOLV_CONF, FactsReader
 from fairlead_agent.host.linux_host import LinuxHost
@@ -92,6 +93,7 @@ class HostParts:
     guard: Callable[[str], str]
     linux: LinuxHost
     rebooter: HostRebooter
+    boots: BootHistory
 
 
 @dataclass(frozen=True)
@@ -207,6 +209,7 @@ def _build_host_parts(
     guard = policy.find_removal_refusal if isinstance(policy, NodePolicy) else policy.find_file_refusal
     host = LinuxHost(facts=reader, guard=guard, paths=paths, state=config.state)
     refusal = policy.find_reboot_refusal() if isinstance(policy, NodePolicy) else policy.find_check_refusal()
+    boots = BootHistory(config.state / "boots.json", host.read_boot_id)
     rebooter = HostRebooter(
         paths,
         config.state / "last-reboot",
@@ -214,5 +217,6 @@ def _build_host_parts(
         refusal,
         run_on_host,
         prepare=members.transfer_leadership,
+        boots=boots,
     )
-    return HostParts(reader, guard, host, rebooter)
+    return HostParts(reader, guard, host, rebooter, boots)

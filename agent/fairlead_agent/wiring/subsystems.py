@@ -264,6 +264,7 @@ def _build_usage_meter(shared: SharedParts, volume_meter: VolumeMeter, superviso
             shared.policy, shared.late.loop.get_persistent_state().assignment, volume_meter.disk_paths
         ),
         list_failing_tasks=supervisor.list_failing_tasks,
+        list_unplanned_boots=shared.host.boots.list_unplanned_boots,
     )
 
 

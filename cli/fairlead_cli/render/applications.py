@@ -10,10 +10,12 @@ from fairlead_wire.display.applications import (
     describe_certificate,
     describe_data,
     describe_off_site_backup,
+    describe_outdated_report,
     describe_pods,
     describe_state,
 )
 from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.protocol.applications import TRAFFIC_MINUTES
 
 MAX_ROWS = 10
 """More would not fit on one screen. The worst come first."""
@@ -29,25 +31,47 @@ def collect_summaries(clusters: Sequence[clusters_pb2.Cluster]) -> Summaries:
 
 def format_applications(summaries: Summaries, now: float) -> Iterator[str]:
     """Yield the table of sites, the workloads that are not ready, and the clusters that could not be read."""
-    sites = [
-        (cluster, site.hostname, describe_state(site.state), describe_pods(site), describe_certificate(site, now))
-        for cluster, summary in summaries.items()
-        for site in summary.sites[:MAX_ROWS]
+    yield from filter(None, (describe_outdated_report(item, cluster, now) for cluster, item in summaries.items()))
+    yield _format_sites(summaries, now)
+    yield _format_workloads(summaries)
+    for cluster, summary in summaries.items():
+        if summary.error:
+            yield f"The sites and workloads of cluster {cluster} are unknown. {summary.error}"
+
+
+def _format_sites(summaries: Summaries, now: float) -> str:
+    """Format the table of sites. It has the columns for requests only if those are measured."""
+    sites = [(cluster, site) for cluster, summary in summaries.items() for site in summary.sites[:MAX_ROWS]]
+    headers = ["SITE", "STATE", "PODS", "CERTIFICATE"]
+    rows = [
+        [cluster, site.hostname, describe_state(site.state), describe_pods(site), describe_certificate(site, now)]
+        for cluster, site in sites
     ]
-    total_sites = sum(summary.total_sites for summary in summaries.values())
-    yield _format_rows(("SITE", "STATE", "PODS", "CERTIFICATE"), sites, total_sites, len(summaries) > 1)
-    workloads = [
+    if any(site.HasField("recent_requests") for _, site in sites):
+        headers += (f"REQUESTS ({TRAFFIC_MINUTES} MIN)", "5XX")
+        for row, (_, site) in zip(rows, sites, strict=True):
+            counts = (site.recent_requests.total, site.recent_requests.server_errors)
+            row += map(str, counts) if site.HasField("recent_requests") else ("-", "-")
+    return _format_rows(headers, rows, sum(summary.total_sites for summary in summaries.values()), len(summaries) > 1)
+
+
+def _format_workloads(summaries: Summaries) -> str:
+    """Format the workloads that are not ready and the CronJobs that failed, or one line if there are none."""
+    rows = [
         (cluster, item.name, item.kind, describe_state(item.state), describe_pods(item))
         for cluster, summary in summaries.items()
         for item in summary.unready_workloads[:MAX_ROWS]
     ]
-    unready = sum(summary.total_unready_workloads for summary in summaries.values())
-    yield _format_rows(("WORKLOAD", "KIND", "STATE", "PODS"), workloads, unready, len(summaries) > 1)
-    if not unready and (total := sum(summary.total_workloads for summary in summaries.values())):
-        yield f"No problem was found in {total} workload{'s' * (total > 1)}."
-    for cluster, summary in summaries.items():
-        if summary.error:
-            yield f"The sites and workloads of cluster {cluster} are unknown. {summary.error}"
+    rows += [
+        (cluster, item.name, item.kind, "failed", "-")
+        for cluster, summary in summaries.items()
+        for item in summary.failed_cron_jobs[:MAX_ROWS]
+    ]
+    problems = sum(item.total_unready_workloads + len(item.failed_cron_jobs) for item in summaries.values())
+    total = sum(summary.total_workloads for summary in summaries.values())
+    if total and not problems:
+        return f"No problem was found in {total} workload{'s' * (total > 1)}."
+    return _format_rows(("WORKLOAD", "KIND", "STATE", "PODS"), rows, problems, len(summaries) > 1)
 
 
 def format_off_site_table(clusters: Sequence[clusters_pb2.Cluster], now: float) -> str:

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Sequence
 
 from fairlead.agent.v1 import session_pb2
-from fairlead_wire.protocol.usage import DISK_PURPOSES, Disk, Usage
+from fairlead_wire.protocol.usage import DISK_PURPOSES, MAX_UNPLANNED_BOOTS, Disk, Usage
 from fairlead_wire.util.failing_task import FailingTask
 from fairlead_wire.util.terminal_text import escape_controls
 
@@ -76,6 +76,7 @@ def _sanitize_usage(reported: session_pb2.Usage, now: float) -> Usage:
         max(reported.agent_memory_bytes, 0),
         max(reported.agent_cpu_ms, 0),
         tuple(_sanitize_failing_task(task, now) for task in reported.failing_tasks[:MAX_FAILING_TASKS]),
+        tuple(at if 0 < at < now else now for at in reported.unplanned_boots[-MAX_UNPLANNED_BOOTS:]),
     )
 
 

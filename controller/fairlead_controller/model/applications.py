@@ -14,3 +14,10 @@ class ApplicationStatus:
     report: ApplicationReport | None = None
     failures: int = 0
     error: str = ""
+    read_at: float = 0.0
+    """The Unix time of the report."""
+
+    @property
+    def outdated_report_at(self) -> float:
+        """The Unix time of the report if a later attempt has failed, or 0."""
+        return self.read_at if self.failures else 0.0

@@ -53,7 +53,10 @@ class Edition(IntEnum):
     ETCD_MEMBERSHIP = 18
     """etcd 3.6 saves its Raft state more often, so that restarts do not revert a change of members."""
     VERSION_0_6 = 19
-    """The ACME issuer does not redirect the requests of a trusted proxy that terminates TLS."""
+    """The ACME issuer does not redirect the requests of a trusted proxy that terminates TLS.
+
+    Traefik serves request metrics, and tenants' pods reach only its ports 80 and 443.
+    """
 
 
 LATEST_EDITION = max(Edition)

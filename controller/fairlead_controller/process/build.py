@@ -150,7 +150,7 @@ def build_api_dependencies(
         fleet_trust=FleetTrustCache(store),
         volumes=VolumeManager(backup_deps, get_bucket),
         volume_schedules=ScheduleHistory(store, get_volume_schedule),
-        applications=ApplicationMonitor(store, sessions, instructions),
+        applications=ApplicationMonitor(store, clock, sessions, instructions),
         holder_images=holder_images,
         pushed_copies=PushedImageCopies(store, clock, instructions, images, lambda: holder_images.holders),
         agent_upgrader=AgentUpgrader(store, feed, clock, sessions, instructions, supervisor=supervisor),

@@ -2,13 +2,16 @@
 
 The summary names one pod behind each site. That pod's node reports its listening ports, until it has the right one.
 An open port is checked again every few minutes, and for `fairlead why NAME`.
+
+The summary also names the Traefik pods and each site's routers. Before the next summary, each pod's node reports its
+request counters. The next summary then includes each site's requests. A node that does not respond is left out.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import inf
@@ -17,11 +20,21 @@ from fairlead.agent.v1 import applications_pb2, session_pb2
 from fairlead_controller.model.applications import ApplicationStatus
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node, NodeRole
+from fairlead_controller.plan.status import site_traffic
 from fairlead_controller.plan.status.application_concerns import build_summary_request
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_controller.wiring.ports import Instructions, Sessions
+from fairlead_controller.wiring.ports import Clock, Instructions, Sessions
+from fairlead_wire.applications.routers import RouterIndex
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
-from fairlead_wire.protocol.applications import ApplicationReport, PodPort, PodSockets, SummaryRequest, TenantNamespaces
+from fairlead_wire.protocol.applications import (
+    ApplicationReport,
+    IngressPod,
+    PodPort,
+    PodSockets,
+    RouterCounter,
+    SummaryRequest,
+    TenantNamespaces,
+)
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
@@ -36,6 +49,9 @@ MAX_CHEAP_OBJECTS = 1500
 TIMEOUT_SECONDS = 10.0
 MAX_TIMEOUT_SECONDS = 600.0
 SOCKETS_TIMEOUT_SECONDS = 5.0
+COUNTERS_TIMEOUT_SECONDS = 5.0
+MIN_COUNTERS_INTERVAL_SECONDS = 5.0
+"""Frequent calls of `fairlead why` reuse the counters, which also bounds the number of samples."""
 PORT_RECHECK_SECONDS = 300.0
 """All open ports are checked again together, which takes one command for each node."""
 
@@ -51,6 +67,9 @@ class _Watch:
     confirmed: set[PodPort] = field(default_factory=set)
     cleared_at: float = -inf
     sockets: tuple[PodSockets, ...] = ()
+    ingress_pods: tuple[IngressPod, ...] = ()
+    routers: RouterIndex = field(default_factory=RouterIndex)
+    traffic: site_traffic.TrafficHistory = field(default_factory=site_traffic.TrafficHistory)
 
     def record(self, status: ApplicationStatus) -> None:
         """Store the result of an attempt. A canceled attempt does not postpone the next."""
@@ -61,7 +80,8 @@ class _Watch:
 class ApplicationMonitor:
     """Keeps the summary of each cluster's applications current."""
 
-    def __init__(self, store: Store, sessions: Sessions, instructions: Instructions) -> None:
+    def __init__(self, store: Store, clock: Clock, sessions: Sessions, instructions: Instructions) -> None:
+        self._clock = clock
         self._store = store
         self._sessions = sessions
         self._instructions = instructions
@@ -104,7 +124,10 @@ class ApplicationMonitor:
             except FairleadError as error:
                 watch.record(replace(watch.status, failures=watch.status.failures + 1, error=error.message))
                 raise
-            watch.record(ApplicationStatus(replace(report, targets=(), focused=(), similar_names=())))
+            watch.ingress_pods = report.ingress_pods
+            watch.routers = RouterIndex(report.site_routers)
+            kept = replace(report, targets=(), focused=(), similar_names=(), ingress_pods=(), site_routers=())
+            watch.record(ApplicationStatus(kept, read_at=self._clock.now()))
             return report
 
     async def _read_report(self, cluster: Cluster, watch: _Watch, request: SummaryRequest) -> ApplicationReport:
@@ -119,22 +142,58 @@ class ApplicationMonitor:
         if not reporters and any(node.id in connected for node in control_planes):
             message = "The agents of the control plane nodes are too old to report applications."
             raise Refused(message, "Run `fairlead fleet agents upgrade`.", reason=Reason.AGENT_TOO_OLD)
-        report = await self._summarize(reporters, watch, replace(request, sockets=watch.sockets))
+        await self._read_counters(watch, capable)
+        request = self._add_traffic(replace(request, sockets=watch.sockets), watch)
+        report = await self._summarize(reporters, watch, request)
+        watch.traffic = site_traffic.add_states(watch.traffic, report.sites, self._clock.now())
+        await self._read_sockets(watch, report.targets, capable, recheck=bool(request.focus))
+        updated = self._add_traffic(replace(request, sockets=watch.sockets), watch)
+        if updated.sockets == request.sockets and _list_failing(updated) == _list_failing(request):
+            return report
+        return await self._summarize(reporters, watch, updated)
+
+    def _add_traffic(self, request: SummaryRequest, watch: _Watch) -> SummaryRequest:
+        now = self._clock.now()
+        traffic = site_traffic.list_site_traffic(watch.traffic, now)
+        return replace(request, has_traffic=watch.traffic.is_measured(now), traffic=traffic)
+
+    async def _read_counters(self, watch: _Watch, nodes: Mapping[str, Node]) -> None:
+        """Add the counters of the Traefik pods on these nodes to the cluster's history."""
+        if 0 <= self._clock.now() - watch.traffic.read_at < MIN_COUNTERS_INTERVAL_SECONDS:
+            return
+        pods = [
+            pod
+            for pod in watch.ingress_pods
+            if pod.node in nodes and Capability.REQUEST_COUNTERS in nodes[pod.node].facts.capabilities
+        ]
+        results = await asyncio.gather(*(self._read_pod_counters(nodes[pod.node].id, pod) for pod in pods))
+        counters = {pod.uid: result for pod, result in zip(pods, results, strict=True) if result is not None}
+        watch.traffic = site_traffic.add_counters(watch.traffic, counters, watch.routers, self._clock.now())
+
+    async def _read_pod_counters(self, node_id: str, pod: IngressPod) -> dict[str, RouterCounter] | None:
+        message = applications_pb2.ReadRequestCounters(address=pod.address)
+        instruction = session_pb2.Instruction(read_request_counters=message)
+        try:
+            result = await self._instructions.execute(node_id, instruction, COUNTERS_TIMEOUT_SECONDS)
+        except FairleadError:
+            return None
+        return {item.router: from_message(item, RouterCounter) for item in result.request_counters.routers}
+
+    async def _read_sockets(
+        self, watch: _Watch, targets: Sequence[PodPort], capable: Mapping[str, Node], recheck: bool
+    ) -> None:
+        """Update the pods that do not listen on their port. `recheck` also checks the confirmed ports."""
         now = asyncio.get_running_loop().time()
-        if request.focus or now - watch.cleared_at >= PORT_RECHECK_SECONDS:
+        if recheck or now - watch.cleared_at >= PORT_RECHECK_SECONDS:
             watch.confirmed.clear()
             watch.cleared_at = now
-        watch.confirmed &= set(report.targets)
+        watch.confirmed &= set(targets)
         unconfirmed = defaultdict(list)
-        for target in report.targets:
+        for target in targets:
             if target not in watch.confirmed and target.node in capable:
                 unconfirmed[capable[target.node].id].append(target)
         results = await asyncio.gather(*(self._check_ports(watch, *item) for item in unconfirmed.items()))
-        sockets = tuple(pod for pods in results for pod in pods)
-        if sockets == watch.sockets:
-            return report
-        watch.sockets = sockets
-        return await self._summarize(reporters, watch, replace(request, sockets=sockets))
+        watch.sockets = tuple(pod for pods in results for pod in pods)
 
     async def _summarize(self, nodes: Sequence[Node], watch: _Watch, request: SummaryRequest) -> ApplicationReport:
         """Return the report of the first node that succeeds, starting with the one that sent the last."""
@@ -168,6 +227,11 @@ class ApplicationMonitor:
         known = [target for target in targets if target.uid in pods]
         watch.confirmed.update(target for target in known if target.port in pods[target.uid].ports)
         return [pods[uid] for uid in sorted({target.uid for target in known if target not in watch.confirmed})]
+
+
+def _list_failing(request: SummaryRequest) -> list[str]:
+    """Return the hostnames with server errors."""
+    return [item.host for item in request.traffic if item.traffic.failing_since]
 
 
 def _compute_interval(status: ApplicationStatus) -> float:

@@ -74,6 +74,8 @@ TEMPLATES.filters |= {
     "copies": backups.describe_copies,
     "application_state": applications.describe_state,
     "pods": applications.describe_pods,
+    "requests": applications.describe_requests,
+    "outdated_report": applications.describe_outdated_report,
     "certificate": applications.describe_certificate,
     "backup_data": applications.describe_data,
     "backup_age": applications.describe_off_site_backup,

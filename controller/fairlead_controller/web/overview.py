@@ -36,6 +36,7 @@ def render_overview(survey: FleetSummary, now: float, max_rows: int, can_list_po
     clusters = survey.clusters
     sites = [(cluster, site) for cluster in clusters for site in cluster.applications.sites]
     workloads = [(cluster, item) for cluster in clusters for item in cluster.applications.unready_workloads]
+    workloads += [(cluster, item) for cluster in clusters for item in cluster.applications.failed_cron_jobs]
     for rows in (sites, workloads):
         rows.sort(key=lambda row: _STATE_ORDER.get(row[1].state, len(_STATE_ORDER)))
     unknown = [cluster for cluster in clusters if cluster.applications.error or not cluster.HasField("applications")]

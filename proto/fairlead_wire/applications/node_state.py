@@ -47,6 +47,11 @@ class NodeState:
     labels: Labels
     taints: tuple[Taint, ...]
 
+    @property
+    def is_cordoned(self) -> bool:
+        """Whether the node is marked unschedulable."""
+        return any(taint.key == CORDON_TAINT for taint in self.taints)
+
     def list_untolerated(self, tolerations: Sequence[Toleration]) -> list[Taint]:
         """Return the taints that keep a pod with these tolerations off the node."""
         return [taint for taint in self.taints if not any(item.matches(taint) for item in tolerations)]

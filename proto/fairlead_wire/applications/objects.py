@@ -10,6 +10,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from fairlead_wire.applications.certificates import TlsSecret
+from fairlead_wire.applications.cron_jobs import CronJob
 from fairlead_wire.applications.fields import (
     Document,
     Key,
@@ -21,6 +22,7 @@ from fairlead_wire.applications.fields import (
     get_time,
 )
 from fairlead_wire.applications.node_state import NodeState
+from fairlead_wire.applications.placement import Placement, read_placement
 from fairlead_wire.applications.pod_status import PodTrouble, read_trouble
 from fairlead_wire.kubernetes.ingress_keys import CLASS_ANNOTATION
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_controller, get_field, get_list, get_map
@@ -50,7 +52,10 @@ class WorkloadKey(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """A pod that has not finished. `trouble` is None if it is ready. `ports` has the declared TCP ports by name."""
+    """A pod that has not finished. `trouble` is None if it is ready. `ports` has the declared TCP ports by name.
+
+    `placement` is None if a volume or an affinity can tie the pod to its node.
+    """
 
     key: Key
     uid: str
@@ -62,6 +67,7 @@ class Pod:
     ready_at: float
     has_plain_network: bool
     trouble: PodTrouble | None
+    placement: Placement | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +153,8 @@ class ClusterObjects:
     """The users' objects. The fields after `policies` are read only if a pod or a load balancer is not ready.
 
     `classes` has the controller of each IngressClass. A missing Secret is None, and one that was not read has no entry.
-    `events` has the latest warning by the kind, namespace and name of its object.
+    `events` has the latest warning by the kind, namespace and name of its object. `nodes` is also read if the replicas
+    of a workload share a node.
     """
 
     total: int = 0
@@ -155,6 +162,7 @@ class ClusterObjects:
     controllers: dict[WorkloadKey, Controller] = field(default_factory=dict)
     services: dict[Key, Service] = field(default_factory=dict)
     routes: list[Route] = field(default_factory=list)
+    cron_jobs: dict[Key, CronJob] = field(default_factory=dict)
     classes: dict[str, str] = field(default_factory=dict)
     secrets: dict[Key, TlsSecret | None] = field(default_factory=dict)
     ingress_pods: list[Pod] = field(default_factory=list)
@@ -198,6 +206,7 @@ def read_pod(pod: Document, now: float) -> Pod | None:
         get_time(find_condition(status, "Ready"), "lastTransitionTime"),
         not (has_proxy or spec.get("hostNetwork") or spec.get("runtimeClassName")),
         read_trouble(pod, now),
+        read_placement(spec),
     )
 
 

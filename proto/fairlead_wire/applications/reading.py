@@ -9,10 +9,12 @@ from urllib.parse import quote, urlencode
 
 from fairlead_wire.applications import objects as readers
 from fairlead_wire.applications.certificates import read_tls_secret
+from fairlead_wire.applications.colocation import list_single_node_workloads
+from fairlead_wire.applications.cron_jobs import add_job, read_cron_job
 from fairlead_wire.applications.fields import Document, clean_text, get_key, get_time, is_node_ready
 from fairlead_wire.applications.node_state import read_node
 from fairlead_wire.applications.objects import ClusterObjects, WorkloadKey
-from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
+from fairlead_wire.kubernetes.object_fields import get_controller, get_field, get_list, get_map
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
 
@@ -45,10 +47,12 @@ async def read_objects(fetch: Fetch, now: float) -> ClusterObjects:
     objects = reader.objects
     await reader.read_workloads()
     await reader.read_routes()
-    if any(route.rules for route in objects.routes):
+    await reader.read_cron_jobs()
+    has_sites = any(route.rules for route in objects.routes)
+    if has_sites:
         await reader.read_route_details()
     has_trouble = any(pod.trouble for pod in objects.pods)
-    if has_trouble:
+    if has_trouble or (has_sites and list_single_node_workloads(objects, now)):
         await reader.read_nodes()
     if any(pod.trouble and pod.trouble.claims and not pod.trouble.has_sandbox for pod in objects.pods):
         await reader.read_storage()
@@ -97,6 +101,19 @@ class _ObjectReader:
                 self.objects.ingress_pods.append(pod)
             elif pod and not _is_addon(item) and pod.workload not in addons:
                 self.objects.pods.append(pod)
+
+    async def read_cron_jobs(self) -> None:
+        cron_jobs = self.objects.cron_jobs
+        async for item in self._list("/apis/batch/v1/cronjobs"):
+            if not _is_addon(item) and "deletionTimestamp" not in item["metadata"]:
+                cron_jobs[get_key(item)] = read_cron_job(item)
+        if not cron_jobs:
+            return
+        async for item in self._list("/apis/batch/v1/jobs"):
+            owner = get_controller(item)
+            key = (get_key(item)[0], owner.get("name", ""))
+            if owner.get("kind") == "CronJob" and key in cron_jobs:
+                cron_jobs[key] = add_job(cron_jobs[key], item)
 
     async def read_routes(self) -> None:
         async for item in self._list("/api/v1/services"):

@@ -11,15 +11,18 @@ from typing import NamedTuple
 
 from fairlead_wire.applications.backends import Backend, BackendTracer
 from fairlead_wire.applications.certificates import TlsSecret, list_covering_names
+from fairlead_wire.applications.colocation import find_colocated_workloads
 from fairlead_wire.applications.fields import MAX_LISTED, format_list
 from fairlead_wire.applications.objects import ClusterObjects, Route, Rule, WorkloadKey
 from fairlead_wire.applications.pod_diagnosis import FAILURE_SECONDS, PROGRESS_SECONDS
+from fairlead_wire.applications.wording import describe_requests
 from fairlead_wire.applications.workloads import SCALED_TO_ZERO
 from fairlead_wire.kubernetes.ingress_keys import INGRESS_CLASS
-from fairlead_wire.protocol.applications import ANY_HOST, SITE, AppReport, AppState, Diagnosis, SummaryRequest
+from fairlead_wire.protocol.applications import ANY_HOST, SITE, AppReport, AppState, Diagnosis, SummaryRequest, Traffic
 
 MAX_EXPIRY_NOTICE_SECONDS = 14 * 86_400
 MAX_INT32 = 2**31 - 1
+SERVER_ERRORS = "server-errors"
 _ENTRY_POINTS = ("web", "websecure")
 _REGULAR_EXPRESSION = re.compile(r"[()*$^|\[]")
 _TRAEFIK_CODES = ("external-name-denied", "network-policy-blocks")
@@ -56,6 +59,8 @@ class SiteAssessor:
         self._now = now
         self.tracer = BackendTracer(objects, workloads, request)
         self._ingress_outage = _find_ingress_outage(objects)
+        self._colocated = find_colocated_workloads(objects, now)
+        self._traffic = {(item.host, item.namespace): item.traffic for item in request.traffic}
         self.rules: dict[str, list[tuple[Route, Rule]]] = defaultdict(list)
         for route in objects.routes:
             for rule in route.rules:
@@ -77,8 +82,23 @@ class SiteAssessor:
         )
         ready, desired = self._count_pods(links)
         expires_at = certificate.expires_at if certificate else 0.0
-        notes = tuple(self._list_notes(links, diagnosis)) if with_notes else ()
-        return AppReport(SITE, host, state, ready, desired, diagnosis, expires_at, notes)
+        traffic = self._sum_traffic(host, links)
+        if traffic.failing_since and state is AppState.UP:
+            diagnosis = _explain_server_errors(links, traffic)
+        notes = tuple(self._list_notes(links, diagnosis, traffic)) if with_notes else ()
+        # The pods of a Service's other workloads can be on other nodes.
+        sole = {key for link in links if len(link.backend.workloads) == 1 for key in link.backend.workloads}
+        report = AppReport(SITE, host, state, ready, desired, diagnosis, expires_at, notes, traffic)
+        return replace(report, colocated_workload=min(map(str, sole & self._colocated), default=""))
+
+    def _sum_traffic(self, host: str, links: Sequence[_Link]) -> Traffic:
+        """Return the requests of a site's routes. Only the add-on's Traefik is measured."""
+        namespaces = {link.route.key[0] for link in links if not self._has_other_controller(link.route)}
+        if not (self._request.has_traffic and namespaces):
+            return Traffic()
+        parts = [self._traffic.get((host, namespace), Traffic()) for namespace in namespaces]
+        since = min((part.failing_since for part in parts if part.failing_since), default=0.0)
+        return Traffic(True, sum(part.requests for part in parts), sum(part.errors for part in parts), since)
 
     def _decide_state(self, problems: Sequence[Diagnosis], is_served: bool) -> tuple[AppState, Diagnosis]:
         """Return a site's state, and the problem that explains it. `is_served` is whether any of its rules works."""
@@ -190,11 +210,13 @@ class SiteAssessor:
             return Diagnosis("certificate-expiring", (f"its certificate expires on {expiry}",), fix)
         return None
 
-    def _list_notes(self, links: Sequence[_Link], diagnosis: Diagnosis) -> Iterator[str]:
+    def _list_notes(self, links: Sequence[_Link], diagnosis: Diagnosis, traffic: Traffic) -> Iterator[str]:
         """Yield the routes that work, and what else could explain a visitor's error."""
         working = [link for link in links if not link.diagnosis]
         for route, rule, backend, _ in working[:MAX_LISTED]:
             yield f"{route} sends {rule.path} through Service {'/'.join(rule.service)} to {backend.description}."
+        if traffic.is_measured and diagnosis.code != SERVER_ERRORS:
+            yield f"{describe_requests(traffic).capitalize()}."
         if not diagnosis.code:
             yield from _describe_unrouted_paths(links)
         yield from _describe_path_conflict(links)
@@ -213,6 +235,16 @@ class SiteAssessor:
         if failing:
             names = format_list(failing)
             yield f"These workloads in its namespace are not ready: {names}. Run `fairlead why NAMESPACE/NAME`."
+
+
+def _explain_server_errors(links: Sequence[_Link], traffic: Traffic) -> Diagnosis:
+    """Return the problem of a site whose routes and pods look healthy, but whose requests keep failing."""
+    workloads = sorted({key for link in links for key in link.backend.workloads})
+    fix = "Read the application's log, and check the services that it depends on."
+    if len(workloads) == 1 and workloads[0].kind in ("Deployment", "StatefulSet", "DaemonSet", "Pod"):
+        namespace, name, kind = workloads[0]
+        fix = f"Run `kubectl -n {namespace} logs {kind.lower()}/{name}`, and check the services that it depends on."
+    return Diagnosis(SERVER_ERRORS, (describe_requests(traffic),), fix, traffic.failing_since)
 
 
 def _explain_unusable_secret(route: Route, name: str, secret: TlsSecret | None) -> Diagnosis:

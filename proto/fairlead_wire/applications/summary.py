@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
+from typing import TypeVar
 
 from fairlead_wire.applications.certificates import list_covering_names
-from fairlead_wire.applications.objects import ClusterObjects, WorkloadKey
+from fairlead_wire.applications.cron_jobs import assess_cron_job
+from fairlead_wire.applications.objects import ClusterObjects
 from fairlead_wire.applications.pod_diagnosis import FAILURE_SECONDS
+from fairlead_wire.applications.routers import list_site_routers
 from fairlead_wire.applications.sites import SiteAssessor
 from fairlead_wire.applications.tenants import hide_nodes, split_objects
 from fairlead_wire.applications.workloads import assess_workloads
@@ -18,15 +21,24 @@ from fairlead_wire.protocol.applications import (
     AppReport,
     AppState,
     Diagnosis,
+    IngressPod,
     SummaryRequest,
     TenantReport,
     list_unexplained_workloads,
 )
+from fairlead_wire.protocol.cni import INGRESS_METRICS_PORT
 
+T = TypeVar("T")
 MAX_REPORTS = 100
+"""The length to which a list is filled with reports that cause no warning."""
+MAX_FAILING_REPORTS = 1000
+"""Notifications compare whole lists, so a failure that is not listed has no message of its own."""
+MAX_LIST_BYTES = 2 * 1024 * 1024
+"""The limit for each long list. The tenants share it equally. Seven such lists fit in one gRPC message."""
 MAX_TENANT_REPORTS = 2000
 """The sites, and also the workloads, that the tenants share equally, so that no tenant can displace another's."""
 MAX_TARGETS = 5000
+_STATES = tuple(AppState)
 
 
 def summarize_applications(objects: ClusterObjects, request: SummaryRequest, now: float) -> ApplicationReport:
@@ -34,56 +46,108 @@ def summarize_applications(objects: ClusterObjects, request: SummaryRequest, now
     workloads = assess_workloads(objects, now)
     assessor = SiteAssessor(objects, workloads, request, now)
     sites = [assessor.assess(host) for host in assessor.rules]
+    cron_jobs = [assess_cron_job(*item) for item in objects.cron_jobs.items()]
     unready = [report for report in workloads.values() if report.state not in (AppState.UP, AppState.STOPPED)]
     targets = dict.fromkeys(backend.target for backend in assessor.tracer.results.values() if backend.target)
-    focused = tuple(_list_focused(request.focus, assessor, workloads))[:MAX_REPORTS] if request.focus else ()
-    names = [*assessor.rules, *(report.name for report in workloads.values())] if request.focus and not focused else []
+    focused, similar_names = _search(request.focus, assessor, [*workloads.values(), *cron_jobs])
+    ingress_pods = _list_metered_pods(objects)
     load_balancers = list(_list_pending_load_balancers(objects, request, now))
     return ApplicationReport(
         sites=_select_worst(sites),
         workloads=_select_worst(unready),
-        load_balancers=_select_worst(load_balancers),
+        load_balancers=_select_worst(load_balancers)[:MAX_REPORTS],
         total_sites=len(sites),
-        failing_sites=sum(site.state.is_failing for site in sites),
+        failing_sites=sum(site.state.is_failing or site.has_server_errors for site in sites),
         total_workloads=len(workloads),
         total_unready_workloads=len(unready),
         total_objects=objects.total,
         targets=tuple(targets)[:MAX_TARGETS],
         focused=focused,
-        similar_names=tuple(get_close_matches(request.focus, names, n=1, cutoff=0.75)),
+        similar_names=similar_names,
         down_sites=sum(site.state is AppState.DOWN for site in sites),
         degraded_sites=sum(site.state is AppState.DEGRADED for site in sites),
         unexplained_workloads=len(list_unexplained_workloads(unready, sites)),
         pending_load_balancers=len(load_balancers),
         tenants=tuple(_summarize_tenants(objects, request, now)) if request.tenants else (),
+        failed_cron_jobs=_select_worst(report for report in cron_jobs if report.state.is_failing),
+        ingress_pods=ingress_pods,
+        site_routers=_limit_size(list_site_routers(objects.routes), MAX_LIST_BYTES) if ingress_pods else (),
     )
+
+
+def _list_metered_pods(objects: ClusterObjects) -> tuple[IngressPod, ...]:
+    pods = (pod for pod in objects.ingress_pods if pod.address and INGRESS_METRICS_PORT in pod.ports.values())
+    return tuple(IngressPod(pod.uid, pod.node, pod.address) for pod in pods)[:MAX_TARGETS]
 
 
 def _summarize_tenants(objects: ClusterObjects, request: SummaryRequest, now: float) -> Iterator[TenantReport]:
     limit = max(MAX_TENANT_REPORTS // len(request.tenants), 1)
-    whole = replace(request, focus="", tenants=())
-    for name, own_objects in split_objects(objects, request.tenants).items():
-        report = summarize_applications(own_objects, whole, now)
+    parts = split_objects(objects, request.tenants)
+
+    def select(reports: Sequence[AppReport]) -> tuple[AppReport, ...]:
+        return _limit_size(map(hide_nodes, reports[:limit]), MAX_LIST_BYTES // len(request.tenants))
+
+    for tenant in request.tenants:
+        cron_jobs = {key: item for key, item in objects.cron_jobs.items() if key[0] in tenant.namespaces}
+        traffic = tuple(item for item in request.traffic if item.namespace in tenant.namespaces)
+        own_request = replace(request, focus="", tenants=(), traffic=traffic)
+        report = summarize_applications(replace(parts[tenant.name], cron_jobs=cron_jobs), own_request, now)
         yield TenantReport(
-            name,
-            tuple(map(hide_nodes, report.sites[:limit])),
-            tuple(map(hide_nodes, report.workloads[:limit])),
+            tenant.name,
+            select(report.sites),
+            select(report.workloads),
             report.total_sites,
             report.failing_sites,
             report.total_workloads,
             report.total_unready_workloads,
+            select(report.failed_cron_jobs),
         )
 
 
 def _select_worst(reports: Iterable[AppReport]) -> tuple[AppReport, ...]:
-    order = list(AppState)
-    return tuple(sorted(reports, key=lambda item: (-order.index(item.state), item.name, item.kind))[:MAX_REPORTS])
+    """Return the reports that cause a warning, worst first, and then others while the list is short."""
+    ranked = sorted(reports, key=_rank)
+    warnings = sum(map(_causes_warning, ranked))
+    return _limit_size(ranked[: min(max(warnings, MAX_REPORTS), MAX_FAILING_REPORTS)], MAX_LIST_BYTES)
 
 
-def _list_focused(focus: str, sites: SiteAssessor, workloads: Mapping[WorkloadKey, AppReport]) -> Iterator[AppReport]:
+def _causes_warning(report: AppReport) -> bool:
+    return report.state.is_failing or report.has_server_errors or bool(report.colocated_workload)
+
+
+def _rank(report: AppReport) -> tuple[bool, bool, bool, int, str, str]:
+    is_down = report.state is AppState.DOWN
+    severity = _STATES.index(report.state)
+    return not is_down, not report.has_server_errors, not _causes_warning(report), -severity, report.name, report.kind
+
+
+def _limit_size(items: Iterable[T], max_bytes: int) -> tuple[T, ...]:
+    """Return the first items that fit, and at least one. An item's `repr` is longer than its message."""
+    kept: list[T] = []
+    for item in items:
+        max_bytes -= len(repr(item).encode())
+        if max_bytes < 0 and kept:
+            break
+        kept.append(item)
+    return tuple(kept)
+
+
+def _search(
+    focus: str, sites: SiteAssessor, workloads: Sequence[AppReport]
+) -> tuple[tuple[AppReport, ...], tuple[str, ...]]:
+    """Return the reports that match the focus, or else a similar name."""
+    if not focus:
+        return (), ()
+    if focused := tuple(_list_focused(focus, sites, workloads)):
+        return focused[:MAX_REPORTS], ()
+    names = [*sites.rules, *(report.name for report in workloads)]
+    return (), tuple(get_close_matches(focus, names, n=1, cutoff=0.75))
+
+
+def _list_focused(focus: str, sites: SiteAssessor, workloads: Sequence[AppReport]) -> Iterator[AppReport]:
     if host := next((name for name in list_covering_names(focus) if name in sites.rules), ""):
         yield sites.assess(host, with_notes=True)
-    elif matches := [report for key, report in workloads.items() if focus in (report.name, key.name)]:
+    elif matches := [report for report in workloads if focus in (report.name, report.name.partition("/")[2])]:
         yield from sorted(matches, key=lambda report: (report.name, report.kind))
     elif "." in focus and ANY_HOST in sites.rules:
         report = sites.assess(ANY_HOST, with_notes=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fairlead.api.v1 import applications_pb2
 from fairlead_wire.display.formatting import format_time_ago, format_time_until, to_epoch_seconds
+from fairlead_wire.protocol.applications import TRAFFIC_MINUTES
 
 _DATA_NAMES = {
     "volumes": "Volumes",
@@ -23,6 +24,23 @@ def describe_state(state: applications_pb2.ApplicationState.ValueType) -> str:
 def describe_pods(item: applications_pb2.Site | applications_pb2.Workload) -> str:
     """Return the ready and desired pods, such as "2/3"."""
     return f"{item.ready_pods}/{item.desired_pods}"
+
+
+def describe_requests(site: applications_pb2.Site) -> str:
+    """Return a site's recent requests and server errors, such as "9 requests in 5 min, 3 with 5xx", or ""."""
+    if not site.HasField("recent_requests"):
+        return ""
+    requests = site.recent_requests
+    noun = "request" if requests.total == 1 else "requests"
+    return f"{requests.total} {noun} in {TRAFFIC_MINUTES} min, {requests.server_errors} with 5xx"
+
+
+def describe_outdated_report(summary: applications_pb2.ApplicationSummary, cluster: str, now: float) -> str:
+    """Return a sentence with the age of a cluster's summary, or "" if the summary is current."""
+    if not summary.HasField("outdated_report_time"):
+        return ""
+    age = format_time_ago(summary.outdated_report_time, now)
+    return f"The sites and workloads of cluster {cluster} may be outdated. They were last read {age}."
 
 
 def describe_certificate(site: applications_pb2.Site, now: float) -> str:

@@ -7,6 +7,9 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 SITE = "Site"
+CRON_JOB = "CronJob"
+TRAFFIC_MINUTES = 5
+"""The period of a site's recent requests."""
 ANY_HOST = "*"
 """The name of the site whose routes have no hostname."""
 
@@ -36,6 +39,52 @@ class PodSockets:
 
 
 @dataclass(frozen=True)
+class RouterCounter:
+    """The requests that one of Traefik's routers has served since it was created."""
+
+    router: str
+    requests: int = 0
+    errors: int = 0
+
+
+@dataclass(frozen=True)
+class IngressPod:
+    """A pod of the ingress add-on."""
+
+    uid: str
+    node: str
+    address: str
+
+
+@dataclass(frozen=True)
+class SiteRouters:
+    """The routers with which Traefik serves one namespace's routes for a hostname."""
+
+    host: str
+    namespace: str
+    routers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Traffic:
+    """The recent requests of a site. `errors` counts the responses with a 5xx status."""
+
+    is_measured: bool = False
+    requests: int = 0
+    errors: int = 0
+    failing_since: float = 0.0
+
+
+@dataclass(frozen=True)
+class SiteTraffic:
+    """The recent requests of one namespace's routes for a hostname."""
+
+    host: str
+    namespace: str
+    traffic: Traffic = field(default_factory=Traffic)
+
+
+@dataclass(frozen=True)
 class TenantNamespaces:
     """A tenant that gets its own report."""
 
@@ -56,6 +105,8 @@ class SummaryRequest:
     sockets: tuple[PodSockets, ...] = ()
     focus: str = ""
     tenants: tuple[TenantNamespaces, ...] = ()
+    has_traffic: bool = False
+    traffic: tuple[SiteTraffic, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -87,6 +138,13 @@ class AppReport:
     diagnosis: Diagnosis = field(default_factory=Diagnosis)
     certificate_expires_at: float = 0.0
     notes: tuple[str, ...] = ()
+    traffic: Traffic = field(default_factory=Traffic)
+    colocated_workload: str = ""
+
+    @property
+    def has_server_errors(self) -> bool:
+        """Whether a site keeps returning 5xx responses, and is neither down nor stopped. `state` ignores responses."""
+        return self.traffic.failing_since > 0 and self.state not in (AppState.DOWN, AppState.STOPPED)
 
     @property
     def title(self) -> str:
@@ -114,6 +172,7 @@ class TenantReport:
     failing_sites: int = 0
     total_workloads: int = 0
     total_unready_workloads: int = 0
+    failed_cron_jobs: tuple[AppReport, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -136,6 +195,9 @@ class ApplicationReport:
     unexplained_workloads: int = 0
     pending_load_balancers: int = 0
     tenants: tuple[TenantReport, ...] = ()
+    failed_cron_jobs: tuple[AppReport, ...] = ()
+    ingress_pods: tuple[IngressPod, ...] = ()
+    site_routers: tuple[SiteRouters, ...] = ()
 
 
 def list_unexplained_workloads(workloads: Iterable[AppReport], sites: Iterable[AppReport]) -> list[AppReport]:

@@ -3,6 +3,8 @@
 NETWORK_NAME = "fairlead"
 CNI_VERSION = "1.0.0"
 INGRESS_NAMESPACE = "fairlead-ingress"
+INGRESS_METRICS_PORT = 9100
+"""The port of each Traefik pod that serves Prometheus metrics. It is not a host port."""
 CNI_CONFIG_DIRECTORY = "/etc/cni/net.d"
 CONFLIST = f"{CNI_CONFIG_DIRECTORY}/10-fairlead.conflist"
 CNI_PLUGINS = "/opt/cni/bin"

@@ -44,6 +44,8 @@ class Capability(StrEnum):
     """The action that adjusts restored objects, its preview, and volume directories in `ListObjects`."""
     REHEARSAL = "rehearsal"
     """`RehearseSnapshot`."""
+    REQUEST_COUNTERS = "request-counters"
+    """`ReadRequestCounters`."""
     RETURNED_NODES = "returned-nodes"
     """`DeleteReturnedNodes`."""
     UPGRADE_REVIEW = "upgrade-review"

@@ -18,6 +18,8 @@ MAX_SPARE_IMAGE_DISK_USAGE = 0.80
 
 The kubelet's image garbage collection frees space down to this fraction. Pulling above it would undo that work.
 """
+BOOT_HISTORY_SECONDS = 86_400
+MAX_UNPLANNED_BOOTS = 100
 MAX_READING_DIFFERENCE = 0.01
 """The fraction of a file system by which simultaneous readings of its free space can differ."""
 
@@ -54,6 +56,8 @@ class Usage:
     agent_cpu_ms: int
     """The CPU time that the agent has used since it started."""
     failing_tasks: tuple[FailingTask, ...] = ()
+    unplanned_boots: tuple[float, ...] = ()
+    """The Unix times of the boots in the last `BOOT_HISTORY_SECONDS` that Fairlead did not request, oldest first."""
 
 
 def group_disks(disks: Iterable[Disk]) -> list[list[Disk]]:

@@ -13,6 +13,7 @@ from fairlead_wire.kubernetes.object_fields import get_field
 _KINDS = {
     "/api/v1": "Pod Service Secret Node Namespace Event PersistentVolume PersistentVolumeClaim",
     "/apis/apps/v1": "Deployment StatefulSet DaemonSet",
+    "/apis/batch/v1": "CronJob Job",
     "/apis/networking.k8s.io/v1": "Ingress IngressClass NetworkPolicy",
     "/apis/storage.k8s.io/v1": "StorageClass",
     "/apis/gateway.networking.k8s.io/v1": "HTTPRoute Gateway",

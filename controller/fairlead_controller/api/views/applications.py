@@ -25,7 +25,7 @@ def build_application_summary(status: ApplicationStatus) -> applications_pb2.App
         return applications_pb2.ApplicationSummary(error=status.error)
     if status.report is None:
         return applications_pb2.ApplicationSummary(error="No agent has reported them yet.")
-    return build_summary_message(status.report)
+    return build_summary_message(status.report, status.outdated_report_at)
 
 
 def list_off_site_backups(

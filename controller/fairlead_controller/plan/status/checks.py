@@ -45,6 +45,7 @@ from fairlead_controller.plan.status import (
     reboot_concerns,
     rolling_status,
     task_concerns,
+    visitor_concerns,
     volume_concerns,
 )
 from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts, HealthFacts, MemberFacts, NodeFacts
@@ -235,6 +236,9 @@ CHECKS = (
         application_concerns.SITE_DOWN, ClusterFacts, application_concerns.check_down_sites, _SUSPENDED, tier=Tier.SITE
     ),
     _warning(
+        visitor_concerns.SITE_ERRORS, ClusterFacts, visitor_concerns.check_site_errors, _SUSPENDED, tier=Tier.SITE
+    ),
+    _warning(
         application_concerns.SITE_DEGRADED,
         ClusterFacts,
         application_concerns.check_degraded_sites,
@@ -247,6 +251,16 @@ CHECKS = (
         application_concerns.check_workloads,
         _SUSPENDED,
         tier=Tier.WORKLOAD,
+    ),
+    _warning(
+        visitor_concerns.CRON_JOB_FAILED, ClusterFacts, visitor_concerns.check_cron_jobs, _SUSPENDED, tier=Tier.WORKLOAD
+    ),
+    _warning(
+        visitor_concerns.SITE_ON_ONE_NODE,
+        ClusterFacts,
+        visitor_concerns.check_replica_spread,
+        _SUSPENDED,
+        tier=Tier.ADVICE,
     ),
     _warning("load-balancer-pending", ClusterFacts, application_concerns.check_load_balancers, _SUSPENDED),
     _warning("applications-unknown", ClusterFacts, application_concerns.check_summary, _SUSPENDED),
@@ -288,6 +302,7 @@ CHECKS = (
     *BACKUP_CHECKS,
     _warning("node-disk-low", NodeFacts, disk_concerns.check_disks, delay=10 * _MINUTE),
     _warning("volume-over-capacity", NodeFacts, disk_concerns.check_volume_sizes, delay=24 * _HOUR),
+    _warning("node-rebooting-repeatedly", NodeFacts, visitor_concerns.check_boots, delay=_MINUTE),
     _warning("agent-task-failing", NodeFacts, task_concerns.check_agent_tasks),
     _warning("controller-task-failing", FleetFacts, task_concerns.check_controller_tasks),
     _warning("node-lost", FleetFacts, node_concerns.check_lost_nodes),
@@ -317,6 +332,9 @@ APPLICATION_CODES = frozenset(
         application_concerns.SITE_DEGRADED,
         application_concerns.WORKLOAD_NOT_READY,
         "load-balancer-pending",
+        visitor_concerns.SITE_ERRORS,
+        visitor_concerns.CRON_JOB_FAILED,
+        visitor_concerns.SITE_ON_ONE_NODE,
     }
 )
 """The checks that find nothing until an agent has sent a report of the cluster's applications."""

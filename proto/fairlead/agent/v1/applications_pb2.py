@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$fairlead/agent/v1/applications.proto\x12\x11\x66\x61irlead.agent.v1\"@\n\nPodSockets\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\r\n\x05ports\x18\x02 \x03(\x05\x12\x16\n\x0eloopback_ports\x18\x03 \x03(\x05\"\x1e\n\x0eListPodSockets\x12\x0c\n\x04uids\x18\x01 \x03(\t\"<\n\rPodSocketList\x12+\n\x04pods\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\"4\n\x10TenantNamespaces\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nnamespaces\x18\x02 \x03(\t\"\xa1\x02\n\x15SummarizeApplications\x12\x14\n\x0cknows_addons\x18\x01 \x01(\x08\x12\x13\n\x0bhas_ingress\x18\x02 \x01(\x08\x12\x19\n\x11has_load_balancer\x18\x03 \x01(\x08\x12\x19\n\x11\x65nforces_policies\x18\x04 \x01(\x08\x12\x1d\n\x15\x61llows_external_names\x18\x05 \x01(\x08\x12\x13\n\x0bmiddlewares\x18\x06 \x03(\t\x12.\n\x07sockets\x18\x07 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\x12\r\n\x05\x66ocus\x18\x08 \x01(\t\x12\x34\n\x07tenants\x18\t \x03(\x0b\x32#.fairlead.agent.v1.TenantNamespaces\"t\n\tDiagnosis\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\r\n\x05\x66\x61\x63ts\x18\x02 \x03(\t\x12\x0b\n\x03\x66ix\x18\x03 \x01(\t\x12\r\n\x05since\x18\x04 \x01(\x01\x12\x0e\n\x06\x64ue_at\x18\x05 \x01(\x01\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x10\n\x08workload\x18\x07 \x01(\t\"\xdd\x01\n\tAppReport\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.fairlead.agent.v1.AppState\x12\x12\n\nready_pods\x18\x04 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x05 \x01(\x05\x12/\n\tdiagnosis\x18\x06 \x01(\x0b\x32\x1c.fairlead.agent.v1.Diagnosis\x12\x1e\n\x16\x63\x65rtificate_expires_at\x18\x07 \x01(\x01\x12\r\n\x05notes\x18\x08 \x03(\t\"2\n\x07PodPort\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"\xe0\x01\n\x0cTenantReport\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x05sites\x18\x02 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12/\n\tworkloads\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x13\n\x0btotal_sites\x18\x04 \x01(\x05\x12\x15\n\rfailing_sites\x18\x05 \x01(\x05\x12\x17\n\x0ftotal_workloads\x18\x06 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x07 \x01(\x05\"\xb4\x04\n\x11\x41pplicationReport\x12+\n\x05sites\x18\x01 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12/\n\tworkloads\x18\x02 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x34\n\x0eload_balancers\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x13\n\x0btotal_sites\x18\x04 \x01(\x05\x12\x15\n\rfailing_sites\x18\x05 \x01(\x05\x12\x17\n\x0ftotal_workloads\x18\x06 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x07 \x01(\x05\x12\x15\n\rtotal_objects\x18\x08 \x01(\x05\x12+\n\x07targets\x18\t \x03(\x0b\x32\x1a.fairlead.agent.v1.PodPort\x12-\n\x07\x66ocused\x18\n \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x15\n\rsimilar_names\x18\x0b \x03(\t\x12\x12\n\ndown_sites\x18\x0c \x01(\x05\x12\x16\n\x0e\x64\x65graded_sites\x18\r \x01(\x05\x12\x1d\n\x15unexplained_workloads\x18\x0e \x01(\x05\x12\x1e\n\x16pending_load_balancers\x18\x0f \x01(\x05\x12\x30\n\x07tenants\x18\x10 \x03(\x0b\x32\x1f.fairlead.agent.v1.TenantReport*\x92\x01\n\x08\x41ppState\x12\x19\n\x15\x41PP_STATE_UNSPECIFIED\x10\x00\x12\x10\n\x0c\x41PP_STATE_UP\x10\x01\x12\x16\n\x12\x41PP_STATE_STARTING\x10\x02\x12\x15\n\x11\x41PP_STATE_STOPPED\x10\x03\x12\x16\n\x12\x41PP_STATE_DEGRADED\x10\x04\x12\x12\n\x0e\x41PP_STATE_DOWN\x10\x05\x42\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$fairlead/agent/v1/applications.proto\x12\x11\x66\x61irlead.agent.v1\"@\n\nPodSockets\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\r\n\x05ports\x18\x02 \x03(\x05\x12\x16\n\x0eloopback_ports\x18\x03 \x03(\x05\"\x1e\n\x0eListPodSockets\x12\x0c\n\x04uids\x18\x01 \x03(\t\"<\n\rPodSocketList\x12+\n\x04pods\x18\x01 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\"&\n\x13ReadRequestCounters\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"A\n\rRouterCounter\x12\x0e\n\x06router\x18\x01 \x01(\t\x12\x10\n\x08requests\x18\x02 \x01(\x03\x12\x0e\n\x06\x65rrors\x18\x03 \x01(\x03\"D\n\x0fRequestCounters\x12\x31\n\x07routers\x18\x01 \x03(\x0b\x32 .fairlead.agent.v1.RouterCounter\"8\n\nIngressPod\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\"?\n\x0bSiteRouters\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07routers\x18\x03 \x03(\t\"W\n\x07Traffic\x12\x13\n\x0bis_measured\x18\x01 \x01(\x08\x12\x10\n\x08requests\x18\x02 \x01(\x03\x12\x0e\n\x06\x65rrors\x18\x03 \x01(\x03\x12\x15\n\rfailing_since\x18\x04 \x01(\x01\"[\n\x0bSiteTraffic\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12+\n\x07traffic\x18\x03 \x01(\x0b\x32\x1a.fairlead.agent.v1.Traffic\"4\n\x10TenantNamespaces\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nnamespaces\x18\x02 \x03(\t\"\xe7\x02\n\x15SummarizeApplications\x12\x14\n\x0cknows_addons\x18\x01 \x01(\x08\x12\x13\n\x0bhas_ingress\x18\x02 \x01(\x08\x12\x19\n\x11has_load_balancer\x18\x03 \x01(\x08\x12\x19\n\x11\x65nforces_policies\x18\x04 \x01(\x08\x12\x1d\n\x15\x61llows_external_names\x18\x05 \x01(\x08\x12\x13\n\x0bmiddlewares\x18\x06 \x03(\t\x12.\n\x07sockets\x18\x07 \x03(\x0b\x32\x1d.fairlead.agent.v1.PodSockets\x12\r\n\x05\x66ocus\x18\x08 \x01(\t\x12\x34\n\x07tenants\x18\t \x03(\x0b\x32#.fairlead.agent.v1.TenantNamespaces\x12\x13\n\x0bhas_traffic\x18\n \x01(\x08\x12/\n\x07traffic\x18\x0b \x03(\x0b\x32\x1e.fairlead.agent.v1.SiteTraffic\"t\n\tDiagnosis\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\r\n\x05\x66\x61\x63ts\x18\x02 \x03(\t\x12\x0b\n\x03\x66ix\x18\x03 \x01(\t\x12\r\n\x05since\x18\x04 \x01(\x01\x12\x0e\n\x06\x64ue_at\x18\x05 \x01(\x01\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x10\n\x08workload\x18\x07 \x01(\t\"\xa6\x02\n\tAppReport\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.fairlead.agent.v1.AppState\x12\x12\n\nready_pods\x18\x04 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x05 \x01(\x05\x12/\n\tdiagnosis\x18\x06 \x01(\x0b\x32\x1c.fairlead.agent.v1.Diagnosis\x12\x1e\n\x16\x63\x65rtificate_expires_at\x18\x07 \x01(\x01\x12\r\n\x05notes\x18\x08 \x03(\t\x12+\n\x07traffic\x18\t \x01(\x0b\x32\x1a.fairlead.agent.v1.Traffic\x12\x1a\n\x12\x63olocated_workload\x18\n \x01(\t\"2\n\x07PodPort\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"\x98\x02\n\x0cTenantReport\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x05sites\x18\x02 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12/\n\tworkloads\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x13\n\x0btotal_sites\x18\x04 \x01(\x05\x12\x15\n\rfailing_sites\x18\x05 \x01(\x05\x12\x17\n\x0ftotal_workloads\x18\x06 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x07 \x01(\x05\x12\x36\n\x10\x66\x61iled_cron_jobs\x18\x08 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\"\xd7\x05\n\x11\x41pplicationReport\x12+\n\x05sites\x18\x01 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12/\n\tworkloads\x18\x02 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x34\n\x0eload_balancers\x18\x03 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x13\n\x0btotal_sites\x18\x04 \x01(\x05\x12\x15\n\rfailing_sites\x18\x05 \x01(\x05\x12\x17\n\x0ftotal_workloads\x18\x06 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x07 \x01(\x05\x12\x15\n\rtotal_objects\x18\x08 \x01(\x05\x12+\n\x07targets\x18\t \x03(\x0b\x32\x1a.fairlead.agent.v1.PodPort\x12-\n\x07\x66ocused\x18\n \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x15\n\rsimilar_names\x18\x0b \x03(\t\x12\x12\n\ndown_sites\x18\x0c \x01(\x05\x12\x16\n\x0e\x64\x65graded_sites\x18\r \x01(\x05\x12\x1d\n\x15unexplained_workloads\x18\x0e \x01(\x05\x12\x1e\n\x16pending_load_balancers\x18\x0f \x01(\x05\x12\x30\n\x07tenants\x18\x10 \x03(\x0b\x32\x1f.fairlead.agent.v1.TenantReport\x12\x36\n\x10\x66\x61iled_cron_jobs\x18\x11 \x03(\x0b\x32\x1c.fairlead.agent.v1.AppReport\x12\x33\n\x0cingress_pods\x18\x12 \x03(\x0b\x32\x1d.fairlead.agent.v1.IngressPod\x12\x34\n\x0csite_routers\x18\x13 \x03(\x0b\x32\x1e.fairlead.agent.v1.SiteRouters*\x92\x01\n\x08\x41ppState\x12\x19\n\x15\x41PP_STATE_UNSPECIFIED\x10\x00\x12\x10\n\x0c\x41PP_STATE_UP\x10\x01\x12\x16\n\x12\x41PP_STATE_STARTING\x10\x02\x12\x15\n\x11\x41PP_STATE_STOPPED\x10\x03\x12\x16\n\x12\x41PP_STATE_DEGRADED\x10\x04\x12\x12\n\x0e\x41PP_STATE_DOWN\x10\x05\x42\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,26 +32,40 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.agent.v1.applicati
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
-  _globals['_APPSTATE']._serialized_start=1754
-  _globals['_APPSTATE']._serialized_end=1900
+  _globals['_APPSTATE']._serialized_start=2598
+  _globals['_APPSTATE']._serialized_end=2744
   _globals['_PODSOCKETS']._serialized_start=59
   _globals['_PODSOCKETS']._serialized_end=123
   _globals['_LISTPODSOCKETS']._serialized_start=125
   _globals['_LISTPODSOCKETS']._serialized_end=155
   _globals['_PODSOCKETLIST']._serialized_start=157
   _globals['_PODSOCKETLIST']._serialized_end=217
-  _globals['_TENANTNAMESPACES']._serialized_start=219
-  _globals['_TENANTNAMESPACES']._serialized_end=271
-  _globals['_SUMMARIZEAPPLICATIONS']._serialized_start=274
-  _globals['_SUMMARIZEAPPLICATIONS']._serialized_end=563
-  _globals['_DIAGNOSIS']._serialized_start=565
-  _globals['_DIAGNOSIS']._serialized_end=681
-  _globals['_APPREPORT']._serialized_start=684
-  _globals['_APPREPORT']._serialized_end=905
-  _globals['_PODPORT']._serialized_start=907
-  _globals['_PODPORT']._serialized_end=957
-  _globals['_TENANTREPORT']._serialized_start=960
-  _globals['_TENANTREPORT']._serialized_end=1184
-  _globals['_APPLICATIONREPORT']._serialized_start=1187
-  _globals['_APPLICATIONREPORT']._serialized_end=1751
+  _globals['_READREQUESTCOUNTERS']._serialized_start=219
+  _globals['_READREQUESTCOUNTERS']._serialized_end=257
+  _globals['_ROUTERCOUNTER']._serialized_start=259
+  _globals['_ROUTERCOUNTER']._serialized_end=324
+  _globals['_REQUESTCOUNTERS']._serialized_start=326
+  _globals['_REQUESTCOUNTERS']._serialized_end=394
+  _globals['_INGRESSPOD']._serialized_start=396
+  _globals['_INGRESSPOD']._serialized_end=452
+  _globals['_SITEROUTERS']._serialized_start=454
+  _globals['_SITEROUTERS']._serialized_end=517
+  _globals['_TRAFFIC']._serialized_start=519
+  _globals['_TRAFFIC']._serialized_end=606
+  _globals['_SITETRAFFIC']._serialized_start=608
+  _globals['_SITETRAFFIC']._serialized_end=699
+  _globals['_TENANTNAMESPACES']._serialized_start=701
+  _globals['_TENANTNAMESPACES']._serialized_end=753
+  _globals['_SUMMARIZEAPPLICATIONS']._serialized_start=756
+  _globals['_SUMMARIZEAPPLICATIONS']._serialized_end=1115
+  _globals['_DIAGNOSIS']._serialized_start=1117
+  _globals['_DIAGNOSIS']._serialized_end=1233
+  _globals['_APPREPORT']._serialized_start=1236
+  _globals['_APPREPORT']._serialized_end=1530
+  _globals['_PODPORT']._serialized_start=1532
+  _globals['_PODPORT']._serialized_end=1582
+  _globals['_TENANTREPORT']._serialized_start=1585
+  _globals['_TENANTREPORT']._serialized_end=1865
+  _globals['_APPLICATIONREPORT']._serialized_start=1868
+  _globals['_APPLICATIONREPORT']._serialized_end=2595
 # @@protoc_insertion_point(module_scope)

@@ -138,6 +138,210 @@ class PodSocketList(_message.Message):
 Global___PodSocketList: _TypeAlias = PodSocketList  # noqa: Y015
 
 @_typing.final
+class ReadRequestCounters(_message.Message):
+    """Reads the metrics of a Traefik pod on the agent's node. No request is sent to an application."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    address: _builtins.str
+    """The IP address of the pod."""
+    def __init__(
+        self,
+        *,
+        address: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadRequestCounters: _TypeAlias = ReadRequestCounters  # noqa: Y015
+
+@_typing.final
+class RouterCounter(_message.Message):
+    """The requests that one of Traefik's routers has served since it was created."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTER_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    router: _builtins.str
+    """The name of the router, without its provider."""
+    requests: _builtins.int
+    """The number of requests."""
+    errors: _builtins.int
+    """The number of responses with a 5xx status."""
+    def __init__(
+        self,
+        *,
+        router: _builtins.str = ...,
+        requests: _builtins.int = ...,
+        errors: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests", "router", b"router"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouterCounter: _TypeAlias = RouterCounter  # noqa: Y015
+
+@_typing.final
+class RequestCounters(_message.Message):
+    """The result of `ReadRequestCounters`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def routers(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouterCounter]:
+        """One entry for each router that has served a request."""
+
+    def __init__(
+        self,
+        *,
+        routers: _abc.Iterable[Global___RouterCounter] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["routers", b"routers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RequestCounters: _TypeAlias = RequestCounters  # noqa: Y015
+
+@_typing.final
+class IngressPod(_message.Message):
+    """A pod of the ingress add-on."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UID_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    uid: _builtins.str
+    """The UID of the pod."""
+    node: _builtins.str
+    """The name of the pod's node."""
+    address: _builtins.str
+    """The IP address of the pod."""
+    def __init__(
+        self,
+        *,
+        uid: _builtins.str = ...,
+        node: _builtins.str = ...,
+        address: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "node", b"node", "uid", b"uid"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IngressPod: _TypeAlias = IngressPod  # noqa: Y015
+
+@_typing.final
+class SiteRouters(_message.Message):
+    """The routers with which Traefik serves one namespace's routes for a hostname."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOST_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    ROUTERS_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    """The hostname."""
+    namespace: _builtins.str
+    """The namespace of the routes."""
+    @_builtins.property
+    def routers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the routers, without the parts that Traefik derives from a rule or a Gateway."""
+
+    def __init__(
+        self,
+        *,
+        host: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        routers: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "namespace", b"namespace", "routers", b"routers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SiteRouters: _TypeAlias = SiteRouters  # noqa: Y015
+
+@_typing.final
+class Traffic(_message.Message):
+    """The recent requests of a site."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_MEASURED_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    FAILING_SINCE_FIELD_NUMBER: _builtins.int
+    is_measured: _builtins.bool
+    """Whether any Traefik pod has reported its counters. If not, the other fields are 0."""
+    requests: _builtins.int
+    """The number of requests in the last 5 minutes."""
+    errors: _builtins.int
+    """The number of those requests that got a 5xx status."""
+    failing_since: _builtins.float
+    """The Unix time since which a large share of the requests has failed, or 0."""
+    def __init__(
+        self,
+        *,
+        is_measured: _builtins.bool = ...,
+        requests: _builtins.int = ...,
+        errors: _builtins.int = ...,
+        failing_since: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "failing_since", b"failing_since", "is_measured", b"is_measured", "requests", b"requests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Traffic: _TypeAlias = Traffic  # noqa: Y015
+
+@_typing.final
+class SiteTraffic(_message.Message):
+    """The recent requests of one namespace's routes for a hostname."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOST_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    TRAFFIC_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    """The hostname."""
+    namespace: _builtins.str
+    """The namespace of the routes."""
+    @_builtins.property
+    def traffic(self) -> Global___Traffic:
+        """The requests."""
+
+    def __init__(
+        self,
+        *,
+        host: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        traffic: Global___Traffic | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["traffic", b"traffic"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "namespace", b"namespace", "traffic", b"traffic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SiteTraffic: _TypeAlias = SiteTraffic  # noqa: Y015
+
+@_typing.final
 class TenantNamespaces(_message.Message):
     """A tenant that gets its own report."""
 
@@ -180,6 +384,8 @@ class SummarizeApplications(_message.Message):
     SOCKETS_FIELD_NUMBER: _builtins.int
     FOCUS_FIELD_NUMBER: _builtins.int
     TENANTS_FIELD_NUMBER: _builtins.int
+    HAS_TRAFFIC_FIELD_NUMBER: _builtins.int
+    TRAFFIC_FIELD_NUMBER: _builtins.int
     knows_addons: _builtins.bool
     """Whether the fields about add-ons are set. If not, the checks that need them are skipped."""
     has_ingress: _builtins.bool
@@ -192,6 +398,8 @@ class SummarizeApplications(_message.Message):
     """Whether the ingress serves ExternalName Services."""
     focus: _builtins.str
     """A hostname, or a workload as `NAMESPACE/NAME`, that the report describes in any state. Can be empty."""
+    has_traffic: _builtins.bool
+    """Whether any Traefik pod has recently reported its counters."""
     @_builtins.property
     def middlewares(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The middlewares that an Ingress can use, such as `allow-office@file`."""
@@ -203,6 +411,10 @@ class SummarizeApplications(_message.Message):
     @_builtins.property
     def tenants(self) -> _containers.RepeatedCompositeFieldContainer[Global___TenantNamespaces]:
         """The cluster's tenants."""
+
+    @_builtins.property
+    def traffic(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteTraffic]:
+        """The sites that have had recent requests."""
 
     def __init__(
         self,
@@ -216,10 +428,12 @@ class SummarizeApplications(_message.Message):
         sockets: _abc.Iterable[Global___PodSockets] | None = ...,
         focus: _builtins.str = ...,
         tenants: _abc.Iterable[Global___TenantNamespaces] | None = ...,
+        has_traffic: _builtins.bool = ...,
+        traffic: _abc.Iterable[Global___SiteTraffic] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allows_external_names", b"allows_external_names", "enforces_policies", b"enforces_policies", "focus", b"focus", "has_ingress", b"has_ingress", "has_load_balancer", b"has_load_balancer", "knows_addons", b"knows_addons", "middlewares", b"middlewares", "sockets", b"sockets", "tenants", b"tenants"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allows_external_names", b"allows_external_names", "enforces_policies", b"enforces_policies", "focus", b"focus", "has_ingress", b"has_ingress", "has_load_balancer", b"has_load_balancer", "has_traffic", b"has_traffic", "knows_addons", b"knows_addons", "middlewares", b"middlewares", "sockets", b"sockets", "tenants", b"tenants", "traffic", b"traffic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -287,6 +501,8 @@ class AppReport(_message.Message):
     DIAGNOSIS_FIELD_NUMBER: _builtins.int
     CERTIFICATE_EXPIRES_AT_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    TRAFFIC_FIELD_NUMBER: _builtins.int
+    COLOCATED_WORKLOAD_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """`Site`, `Service`, or the kind of the workload."""
     name: _builtins.str
@@ -299,6 +515,8 @@ class AppReport(_message.Message):
     """The number of pods that should exist."""
     certificate_expires_at: _builtins.float
     """The Unix time at which a site's certificate expires. 0 if it has none."""
+    colocated_workload: _builtins.str
+    """A site's workload whose replicas share one node although they could use another, as `KIND NAMESPACE/NAME`."""
     @_builtins.property
     def diagnosis(self) -> Global___Diagnosis:
         """The problem."""
@@ -306,6 +524,10 @@ class AppReport(_message.Message):
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """A sentence about each route of a site, and other observations. Set only for the focus."""
+
+    @_builtins.property
+    def traffic(self) -> Global___Traffic:
+        """The recent requests of a site."""
 
     def __init__(
         self,
@@ -318,10 +540,12 @@ class AppReport(_message.Message):
         diagnosis: Global___Diagnosis | None = ...,
         certificate_expires_at: _builtins.float = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        traffic: Global___Traffic | None = ...,
+        colocated_workload: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["diagnosis", b"diagnosis"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["diagnosis", b"diagnosis", "traffic", b"traffic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "colocated_workload", b"colocated_workload", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state", "traffic", b"traffic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -370,12 +594,13 @@ class TenantReport(_message.Message):
     FAILING_SITES_FIELD_NUMBER: _builtins.int
     TOTAL_WORKLOADS_FIELD_NUMBER: _builtins.int
     TOTAL_UNREADY_WORKLOADS_FIELD_NUMBER: _builtins.int
+    FAILED_CRON_JOBS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the tenant."""
     total_sites: _builtins.int
     """The number of sites."""
     failing_sites: _builtins.int
-    """The number of sites that are degraded or down."""
+    """The number of sites that are degraded, are down, or keep returning server errors."""
     total_workloads: _builtins.int
     """The number of workloads."""
     total_unready_workloads: _builtins.int
@@ -388,6 +613,10 @@ class TenantReport(_message.Message):
     def workloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___AppReport]:
         """The workloads that are starting, degraded or down."""
 
+    @_builtins.property
+    def failed_cron_jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___AppReport]:
+        """The CronJobs whose latest run failed."""
+
     def __init__(
         self,
         *,
@@ -398,10 +627,11 @@ class TenantReport(_message.Message):
         failing_sites: _builtins.int = ...,
         total_workloads: _builtins.int = ...,
         total_unready_workloads: _builtins.int = ...,
+        failed_cron_jobs: _abc.Iterable[Global___AppReport] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failing_sites", b"failing_sites", "name", b"name", "sites", b"sites", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_cron_jobs", b"failed_cron_jobs", "failing_sites", b"failing_sites", "name", b"name", "sites", b"sites", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -429,10 +659,13 @@ class ApplicationReport(_message.Message):
     UNEXPLAINED_WORKLOADS_FIELD_NUMBER: _builtins.int
     PENDING_LOAD_BALANCERS_FIELD_NUMBER: _builtins.int
     TENANTS_FIELD_NUMBER: _builtins.int
+    FAILED_CRON_JOBS_FIELD_NUMBER: _builtins.int
+    INGRESS_PODS_FIELD_NUMBER: _builtins.int
+    SITE_ROUTERS_FIELD_NUMBER: _builtins.int
     total_sites: _builtins.int
     """The number of sites."""
     failing_sites: _builtins.int
-    """The number of sites that are degraded or down."""
+    """The number of sites that are degraded, are down, or keep returning server errors."""
     total_workloads: _builtins.int
     """The number of workloads."""
     total_unready_workloads: _builtins.int
@@ -475,6 +708,18 @@ class ApplicationReport(_message.Message):
     def tenants(self) -> _containers.RepeatedCompositeFieldContainer[Global___TenantReport]:
         """One report for each tenant in the request. Agents up to 0.4.0 return none."""
 
+    @_builtins.property
+    def failed_cron_jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___AppReport]:
+        """The CronJobs whose latest run failed."""
+
+    @_builtins.property
+    def ingress_pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressPod]:
+        """The Traefik pods that serve metrics."""
+
+    @_builtins.property
+    def site_routers(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteRouters]:
+        """The routers of each site, if any Traefik pod serves metrics."""
+
     def __init__(
         self,
         *,
@@ -494,10 +739,13 @@ class ApplicationReport(_message.Message):
         unexplained_workloads: _builtins.int = ...,
         pending_load_balancers: _builtins.int = ...,
         tenants: _abc.Iterable[Global___TenantReport] | None = ...,
+        failed_cron_jobs: _abc.Iterable[Global___AppReport] | None = ...,
+        ingress_pods: _abc.Iterable[Global___IngressPod] | None = ...,
+        site_routers: _abc.Iterable[Global___SiteRouters] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["degraded_sites", b"degraded_sites", "down_sites", b"down_sites", "failing_sites", b"failing_sites", "focused", b"focused", "load_balancers", b"load_balancers", "pending_load_balancers", b"pending_load_balancers", "similar_names", b"similar_names", "sites", b"sites", "targets", b"targets", "tenants", b"tenants", "total_objects", b"total_objects", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "unexplained_workloads", b"unexplained_workloads", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["degraded_sites", b"degraded_sites", "down_sites", b"down_sites", "failed_cron_jobs", b"failed_cron_jobs", "failing_sites", b"failing_sites", "focused", b"focused", "ingress_pods", b"ingress_pods", "load_balancers", b"load_balancers", "pending_load_balancers", b"pending_load_balancers", "similar_names", b"similar_names", "site_routers", b"site_routers", "sites", b"sites", "targets", b"targets", "tenants", b"tenants", "total_objects", b"total_objects", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "unexplained_workloads", b"unexplained_workloads", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -418,6 +418,7 @@ class Usage(_message.Message):
     AGENT_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
     AGENT_CPU_MS_FIELD_NUMBER: _builtins.int
     FAILING_TASKS_FIELD_NUMBER: _builtins.int
+    UNPLANNED_BOOTS_FIELD_NUMBER: _builtins.int
     cpu_permille: _builtins.int
     """The utilization of all CPUs combined since the previous sample, from 0 to 1000."""
     memory_bytes: _builtins.int
@@ -434,6 +435,10 @@ class Usage(_message.Message):
     def failing_tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___FailingTask]:
         """The background tasks of the agent that keep failing. Agents up to 0.4.0 report none."""
 
+    @_builtins.property
+    def unplanned_boots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+        """The Unix times of the server's boots in the last 24 hours that Fairlead did not request, oldest first."""
+
     def __init__(
         self,
         *,
@@ -443,10 +448,11 @@ class Usage(_message.Message):
         agent_memory_bytes: _builtins.int = ...,
         agent_cpu_ms: _builtins.int = ...,
         failing_tasks: _abc.Iterable[Global___FailingTask] | None = ...,
+        unplanned_boots: _abc.Iterable[_builtins.float] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_cpu_ms", b"agent_cpu_ms", "agent_memory_bytes", b"agent_memory_bytes", "cpu_permille", b"cpu_permille", "disks", b"disks", "failing_tasks", b"failing_tasks", "memory_bytes", b"memory_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_cpu_ms", b"agent_cpu_ms", "agent_memory_bytes", b"agent_memory_bytes", "cpu_permille", b"cpu_permille", "disks", b"disks", "failing_tasks", b"failing_tasks", "memory_bytes", b"memory_bytes", "unplanned_boots", b"unplanned_boots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -591,6 +597,7 @@ class InstructionResult(_message.Message):
     KEPT_IMAGES_FIELD_NUMBER: _builtins.int
     APPLICATIONS_FIELD_NUMBER: _builtins.int
     POD_SOCKETS_FIELD_NUMBER: _builtins.int
+    REQUEST_COUNTERS_FIELD_NUMBER: _builtins.int
     AGENT_UPGRADE_FIELD_NUMBER: _builtins.int
     PODS_LEFT_FIELD_NUMBER: _builtins.int
     OBJECT_PAGE_FIELD_NUMBER: _builtins.int
@@ -635,6 +642,10 @@ class InstructionResult(_message.Message):
     @_builtins.property
     def pod_sockets(self) -> _applications_pb2.PodSocketList:
         """The result of `ListPodSockets`."""
+
+    @_builtins.property
+    def request_counters(self) -> _applications_pb2.RequestCounters:
+        """The result of `ReadRequestCounters`."""
 
     @_builtins.property
     def agent_upgrade(self) -> _agent_upgrades_pb2.UpgradeReport:
@@ -700,6 +711,7 @@ class InstructionResult(_message.Message):
         kept_images: _images_pb2.KeptImages | None = ...,
         applications: _applications_pb2.ApplicationReport | None = ...,
         pod_sockets: _applications_pb2.PodSocketList | None = ...,
+        request_counters: _applications_pb2.RequestCounters | None = ...,
         agent_upgrade: _agent_upgrades_pb2.UpgradeReport | None = ...,
         pods_left: _draining_pb2.PodsLeft | None = ...,
         object_page: _listing_pb2.ObjectPage | None = ...,
@@ -714,11 +726,11 @@ class InstructionResult(_message.Message):
         watch_controller: _notifications_pb2.WatchControllerResult | None = ...,
         release_preview: _helm_pb2.ReleasePreview | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller", "workload_images", b"workload_images"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "request_counters", b"request_counters", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller", "workload_images", b"workload_images"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller", "workload_images", b"workload_images"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_upgrade", b"agent_upgrade", "applications", b"applications", "assignment", b"assignment", "comparison", b"comparison", "copy", b"copy", "deprecated_apis", b"deprecated_apis", "error", b"error", "id", b"id", "images", b"images", "inspection", b"inspection", "kept_images", b"kept_images", "measured_volumes", b"measured_volumes", "object_page", b"object_page", "pod_sockets", b"pod_sockets", "pods_left", b"pods_left", "rehearsal", b"rehearsal", "release_preview", b"release_preview", "request_counters", b"request_counters", "result", b"result", "snapshots", b"snapshots", "verification", b"verification", "volume", b"volume", "watch_controller", b"watch_controller", "workload_images", b"workload_images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "kept_images", "applications", "pod_sockets", "agent_upgrade", "pods_left", "object_page", "workload_images", "deprecated_apis", "verification", "rehearsal", "comparison", "volume", "measured_volumes", "copy", "watch_controller", "release_preview"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["assignment", "snapshots", "inspection", "images", "kept_images", "applications", "pod_sockets", "request_counters", "agent_upgrade", "pods_left", "object_page", "workload_images", "deprecated_apis", "verification", "rehearsal", "comparison", "volume", "measured_volumes", "copy", "watch_controller", "release_preview"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -1016,6 +1028,7 @@ class Instruction(_message.Message):
     KEEP_IMAGES_FIELD_NUMBER: _builtins.int
     SUMMARIZE_APPLICATIONS_FIELD_NUMBER: _builtins.int
     LIST_POD_SOCKETS_FIELD_NUMBER: _builtins.int
+    READ_REQUEST_COUNTERS_FIELD_NUMBER: _builtins.int
     UPGRADE_AGENT_FIELD_NUMBER: _builtins.int
     CORDON_NODE_FIELD_NUMBER: _builtins.int
     DRAIN_NODE_FIELD_NUMBER: _builtins.int
@@ -1075,6 +1088,10 @@ class Instruction(_message.Message):
     @_builtins.property
     def list_pod_sockets(self) -> _applications_pb2.ListPodSockets:
         """Reads the listening ports of pods."""
+
+    @_builtins.property
+    def read_request_counters(self) -> _applications_pb2.ReadRequestCounters:
+        """Reads the request counters of a Traefik pod."""
 
     @_builtins.property
     def upgrade_agent(self) -> _agent_upgrades_pb2.UpgradeAgent:
@@ -1162,6 +1179,7 @@ class Instruction(_message.Message):
         keep_images: _images_pb2.KeepImages | None = ...,
         summarize_applications: _applications_pb2.SummarizeApplications | None = ...,
         list_pod_sockets: _applications_pb2.ListPodSockets | None = ...,
+        read_request_counters: _applications_pb2.ReadRequestCounters | None = ...,
         upgrade_agent: _agent_upgrades_pb2.UpgradeAgent | None = ...,
         cordon_node: _draining_pb2.CordonNode | None = ...,
         drain_node: _draining_pb2.DrainNode | None = ...,
@@ -1181,11 +1199,11 @@ class Instruction(_message.Message):
         preview_release: _helm_pb2.PreviewRelease | None = ...,
         ping: Global___Ping | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "find_workload_images", b"find_workload_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "find_workload_images", b"find_workload_images", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "read_request_counters", b"read_request_counters", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "find_workload_images", b"find_workload_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_snapshot", b"compare_snapshot", "copy", b"copy", "cordon_node", b"cordon_node", "create_snapshot", b"create_snapshot", "delete_returned_nodes", b"delete_returned_nodes", "delete_snapshot", b"delete_snapshot", "drain_node", b"drain_node", "fetch_image", b"fetch_image", "find_images", b"find_images", "find_workload_images", b"find_workload_images", "id", b"id", "inspect_host", b"inspect_host", "instruction", b"instruction", "keep_images", b"keep_images", "list_deprecated_apis", b"list_deprecated_apis", "list_objects", b"list_objects", "list_pod_sockets", b"list_pod_sockets", "list_snapshots", b"list_snapshots", "measure_volumes", b"measure_volumes", "ping", b"ping", "preview_release", b"preview_release", "read_request_counters", b"read_request_counters", "reboot_host", b"reboot_host", "rehearse_snapshot", b"rehearse_snapshot", "show_assignment", b"show_assignment", "summarize_applications", b"summarize_applications", "sync_image_sources", b"sync_image_sources", "upgrade_agent", b"upgrade_agent", "verify_snapshot", b"verify_snapshot", "volume", b"volume", "watch_controller", b"watch_controller"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "sync_image_sources", "keep_images", "summarize_applications", "list_pod_sockets", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "find_workload_images", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "measure_volumes", "copy", "watch_controller", "delete_returned_nodes", "preview_release", "ping"]  # noqa: Y015
+    _WhichOneofReturnType_instruction: _TypeAlias = _typing.Literal["show_assignment", "create_snapshot", "list_snapshots", "inspect_host", "find_images", "fetch_image", "sync_image_sources", "keep_images", "summarize_applications", "list_pod_sockets", "read_request_counters", "upgrade_agent", "cordon_node", "drain_node", "reboot_host", "list_objects", "find_workload_images", "list_deprecated_apis", "delete_snapshot", "verify_snapshot", "rehearse_snapshot", "compare_snapshot", "volume", "measure_volumes", "copy", "watch_controller", "delete_returned_nodes", "preview_release", "ping"]  # noqa: Y015
     _WhichOneofArgType_instruction: _TypeAlias = _typing.Literal["instruction", b"instruction"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_instruction) -> _WhichOneofReturnType_instruction | None: ...
 

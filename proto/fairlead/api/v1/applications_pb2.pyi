@@ -35,7 +35,7 @@ class _ApplicationStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Appl
     APPLICATION_STATE_STOPPED: _ApplicationState.ValueType  # 3
     """The workload was scaled to zero. This causes no warning."""
     APPLICATION_STATE_DEGRADED: _ApplicationState.ValueType  # 4
-    """Some requests are served, but a pod, a path or the certificate has a problem."""
+    """Some requests are served, but a pod, a path or the certificate has a problem, or many responses are 5xx errors."""
     APPLICATION_STATE_DOWN: _ApplicationState.ValueType  # 5
     """No request is served."""
 
@@ -51,7 +51,7 @@ APPLICATION_STATE_STARTING: ApplicationState.ValueType  # 2
 APPLICATION_STATE_STOPPED: ApplicationState.ValueType  # 3
 """The workload was scaled to zero. This causes no warning."""
 APPLICATION_STATE_DEGRADED: ApplicationState.ValueType  # 4
-"""Some requests are served, but a pod, a path or the certificate has a problem."""
+"""Some requests are served, but a pod, a path or the certificate has a problem, or many responses are 5xx errors."""
 APPLICATION_STATE_DOWN: ApplicationState.ValueType  # 5
 """No request is served."""
 Global___ApplicationState: _TypeAlias = ApplicationState  # noqa: Y015
@@ -85,6 +85,32 @@ OFF_SITE_BACKUP_STATE_SCHEDULED: OffSiteBackupState.ValueType  # 3
 Global___OffSiteBackupState: _TypeAlias = OffSiteBackupState  # noqa: Y015
 
 @_typing.final
+class RecentRequests(_message.Message):
+    """The requests that the ingress add-on has served for a site in the last 5 minutes, on all reachable nodes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOTAL_FIELD_NUMBER: _builtins.int
+    SERVER_ERRORS_FIELD_NUMBER: _builtins.int
+    total: _builtins.int
+    """The number of requests."""
+    server_errors: _builtins.int
+    """The number of responses with a 5xx status."""
+    def __init__(
+        self,
+        *,
+        total: _builtins.int = ...,
+        server_errors: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["server_errors", b"server_errors", "total", b"total"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecentRequests: _TypeAlias = RecentRequests  # noqa: Y015
+
+@_typing.final
 class Site(_message.Message):
     """A hostname of an Ingress or an HTTPRoute."""
 
@@ -96,6 +122,7 @@ class Site(_message.Message):
     DESIRED_PODS_FIELD_NUMBER: _builtins.int
     CERTIFICATE_EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     PROBLEM_FIELD_NUMBER: _builtins.int
+    RECENT_REQUESTS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     """The hostname, or `*` for routes without one."""
     state: Global___ApplicationState.ValueType
@@ -110,6 +137,10 @@ class Site(_message.Message):
     def certificate_expire_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the site's certificate expires. Unset if it has none."""
 
+    @_builtins.property
+    def recent_requests(self) -> Global___RecentRequests:
+        """The site's recent requests. Unset if they are not measured."""
+
     def __init__(
         self,
         *,
@@ -119,10 +150,11 @@ class Site(_message.Message):
         desired_pods: _builtins.int = ...,
         certificate_expire_time: _timestamp_pb2.Timestamp | None = ...,
         problem: _builtins.str = ...,
+        recent_requests: Global___RecentRequests | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "recent_requests", b"recent_requests"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "desired_pods", b"desired_pods", "hostname", b"hostname", "problem", b"problem", "ready_pods", b"ready_pods", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "desired_pods", b"desired_pods", "hostname", b"hostname", "problem", b"problem", "ready_pods", b"ready_pods", "recent_requests", b"recent_requests", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -183,6 +215,8 @@ class ApplicationSummary(_message.Message):
     TOTAL_WORKLOADS_FIELD_NUMBER: _builtins.int
     TOTAL_UNREADY_WORKLOADS_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    FAILED_CRON_JOBS_FIELD_NUMBER: _builtins.int
+    OUTDATED_REPORT_TIME_FIELD_NUMBER: _builtins.int
     total_sites: _builtins.int
     """The number of sites."""
     failing_sites: _builtins.int
@@ -201,6 +235,14 @@ class ApplicationSummary(_message.Message):
     def unready_workloads(self) -> _containers.RepeatedCompositeFieldContainer[Global___Workload]:
         """The first 100 workloads that are starting, degraded or down."""
 
+    @_builtins.property
+    def failed_cron_jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___Workload]:
+        """The first 100 CronJobs whose latest run failed. Their numbers of pods are 0."""
+
+    @_builtins.property
+    def outdated_report_time(self) -> _timestamp_pb2.Timestamp:
+        """The time when the applications were last read. Set only if a later attempt has failed, so the summary is outdated."""
+
     def __init__(
         self,
         *,
@@ -211,10 +253,12 @@ class ApplicationSummary(_message.Message):
         total_workloads: _builtins.int = ...,
         total_unready_workloads: _builtins.int = ...,
         error: _builtins.str = ...,
+        failed_cron_jobs: _abc.Iterable[Global___Workload] | None = ...,
+        outdated_report_time: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["outdated_report_time", b"outdated_report_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failing_sites", b"failing_sites", "sites", b"sites", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "unready_workloads", b"unready_workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failed_cron_jobs", b"failed_cron_jobs", "failing_sites", b"failing_sites", "outdated_report_time", b"outdated_report_time", "sites", b"sites", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "unready_workloads", b"unready_workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -12,7 +12,13 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.model.spec_sections.nodes import Workers
 from fairlead_controller.plan.addresses import get_load_balancer_ranges, join_families
-from fairlead_controller.plan.desired.addons import admission, ingress_annotations, ingress_checks, traefik_config
+from fairlead_controller.plan.desired.addons import (
+    admission,
+    ingress_annotations,
+    ingress_checks,
+    monitoring,
+    traefik_config,
+)
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.addons.traefik_config import (
     CONFIG_DIRECTORY,
@@ -41,6 +47,7 @@ from fairlead_controller.plan.k8s_objects import (
 )
 from fairlead_wire.kubernetes.annotations import LOADED_AT
 from fairlead_wire.protocol import node_exclusion
+from fairlead_wire.protocol.cni import INGRESS_METRICS_PORT
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
 GATEWAY_GROUP = "gateway.networking.k8s.io"
@@ -102,11 +109,14 @@ def _build_traefik_objects(cluster: ClusterContext, settings: Ingress, node_coun
     """Yield Traefik's ConfigMap, RBAC objects, DaemonSet or Deployment, and Service."""
     edition = cluster.cluster.edition
     has_gate = traefik_config.has_gate(cluster.cluster)
-    container = {
+    container: Document = {
         "command": traefik_config.build_command(cluster.cluster),
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
         **build_http_probes(PING_PORT, "/ping", "/ping"),
     }
+    has_metrics = traefik_config.has_metrics(cluster.cluster)
+    if has_metrics:
+        container["ports"] = [{"name": traefik_config.METRICS, "containerPort": INGRESS_METRICS_PORT}]
     traefik = Workload(NAMESPACE, TRAEFIK, cluster.get_addon_image(TRAEFIK), container, _POD)
     if has_gate:
         traefik = _add_gate(traefik, cluster.get_addon_image(GATE))
@@ -131,6 +141,16 @@ def _build_traefik_objects(cluster: ClusterContext, settings: Ingress, node_coun
     else:
         yield traefik.build_deployment(replicas=min(2, node_count))
     yield _build_service(cluster, settings, traefik)
+    if has_metrics and cluster.spec.spec.monitoring.expose_components:
+        yield _build_metrics_service(traefik)
+
+
+def _build_metrics_service(traefik: Workload) -> Document:
+    """Build the headless Service through which Prometheus discovers the Traefik pods."""
+    ports = [{"name": monitoring.PORT_NAME, "port": INGRESS_METRICS_PORT, "protocol": "TCP"}]
+    spec = {"clusterIP": "None", "selector": traefik.labels, "ports": ports}
+    labels = {monitoring.COMPONENT_LABEL: TRAEFIK}
+    return build_document("v1", "Service", f"{NAMESPACE}/fairlead-{TRAEFIK}-metrics", labels, spec=spec)
 
 
 def _build_service(cluster: ClusterContext, settings: Ingress, traefik: Workload) -> Document:
@@ -168,6 +188,7 @@ def _build_daemon_set(traefik: Workload, workers: Workers) -> Document:
     the host's network, so that the NetworkPolicies of tenants can select them by namespace.
     """
     ports = [{"name": name, "containerPort": port, "hostPort": port} for name, port in PORTS.items()]
+    ports += traefik.container.get("ports", ())
     return replace(traefik, container={**traefik.container, "ports": ports}).build_daemon_set(workers.max_unavailable)
 
 

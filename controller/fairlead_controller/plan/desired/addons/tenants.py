@@ -250,7 +250,9 @@ def _build_network_policy(
     site_rules: Sequence[Document],
 ) -> Document:
     """Build the NetworkPolicy spec that isolates a tenant. Only a tenant with LoadBalancers accepts non-pod clients."""
-    trusted_peers = [{"podSelector": {}}, _select_namespace(traefik_config.NAMESPACE)]
+    own_pods: Document = {"podSelector": {}}
+    ingress_pods = _select_namespace(traefik_config.NAMESPACE)
+    trusted_peers = [own_pods, ingress_pods]
     pod_cidrs = cluster.spec.spec.network.pod_cidrs if tenant.load_balancers else ()
     clients = (
         block for pods in pod_cidrs for block in _build_ip_block(ALL_ADDRESSES[pods.version], (pods, *LINK_NETWORKS))
@@ -258,12 +260,17 @@ def _build_network_policy(
     dns = {**_select_namespace("kube-system"), "podSelector": {"matchLabels": {"k8s-app": DNS_SERVICE}}}
     apiservers = [{"ipBlock": {"cidr": f"{member.address}/32"}} for member in cluster.control_planes]
     granted = (block for network in tenant.reach for block in _build_ip_block(network, cluster_networks))
+    destinations = trusted_peers
+    if traefik_config.has_metrics(cluster.cluster):  # The metrics name the routes of all tenants.
+        destinations = [own_pods]
+        web_ports = [{"port": port, "protocol": "TCP"} for port in traefik_config.PORTS.values()]
+        site_rules = [{"to": [ingress_pods], "ports": web_ports}, *site_rules]
     return {
         "podSelector": {},
         "policyTypes": ["Ingress", "Egress"],
         "ingress": [{"from": [*trusted_peers, *map(_select_namespace, cluster.spec.spec.tenant_operators), *clients]}],
         "egress": [
-            {"to": [*trusted_peers, *internet, *granted]},
+            {"to": [*destinations, *internet, *granted]},
             {"to": [dns], "ports": [{"port": port["port"], "protocol": port["protocol"]} for port in DNS_PORTS]},
             {"to": apiservers, "ports": [{"port": ports.APISERVER, "protocol": "TCP"}]},
             *site_rules,

@@ -11,7 +11,7 @@ from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import ImageLookup
 from fairlead_controller.plan.k8s_objects import Document
-from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
+from fairlead_wire.protocol.cni import INGRESS_METRICS_PORT, INGRESS_NAMESPACE
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
 NAMESPACE = INGRESS_NAMESPACE
@@ -19,6 +19,8 @@ TRAEFIK = "traefik"
 GATE = "ingress-gate"
 PORTS = {"web": 80, "websecure": 443}
 PING_PORT = 8080
+METRICS = "metrics"
+"""The name of the entry point and of the container port with the metrics."""
 CONFIG_DIRECTORY, CONFIG_FILE = "/etc/middlewares", "middlewares.yaml"
 REDIRECT_MIDDLEWARE = "redirect-https"
 IS_PLAIN_HTTP = "!HeaderRegexp(`X-Forwarded-Proto`, `^(https|wss)$`)"
@@ -66,6 +68,15 @@ _UPTIME_FLAGS = (
     "--providers.kubernetesingress.strictprefixmatching",
     *(f"--entrypoints.{name}.http.middlewares={_RETRY_MIDDLEWARE}@file" for name in PORTS),
 )
+_METRICS_FLAGS = (
+    f"--entrypoints.{METRICS}.address=:{INGRESS_METRICS_PORT}",
+    f"--metrics.prometheus.entrypoint={METRICS}",
+    # A router identifies the hostname and the Service. The other two sets of labels would triple the series.
+    # A label for the Host header would let visitors create any number of series.
+    "--metrics.prometheus.addrouterslabels=true",
+    "--metrics.prometheus.addserviceslabels=false",
+    "--metrics.prometheus.addentrypointslabels=false",
+)
 _ACCESS_LOG_FLAGS = (
     "--accesslog.format=json",
     "--accesslog.fields.queryparameters.defaultmode=drop",  # Queries often contain tokens.
@@ -78,6 +89,11 @@ def has_gate(cluster: Cluster) -> bool:
     if cluster.edition >= Edition.APPLICATION_UPTIME:
         return True
     return catalog.get_cluster_release(cluster).get_image(GATE) in cluster.image_pins
+
+
+def has_metrics(cluster: Cluster) -> bool:
+    """Return whether a revision's Traefik pods count requests, and serve the counters at `INGRESS_METRICS_PORT`."""
+    return cluster.edition >= Edition.VERSION_0_6
 
 
 def mounts_acme_redirects(cluster: Cluster) -> bool:
@@ -126,6 +142,8 @@ def build_command(cluster: Cluster) -> list[str]:
         # A pod responds within milliseconds. An ExternalName needs a DNS query, and can be on another continent.
         dial_timeout = "2s" if settings.allow_external_names else "500ms"
         command += (*_UPTIME_FLAGS, f"--serverstransport.forwardingtimeouts.dialtimeout={dial_timeout}")
+    if has_metrics(cluster):
+        command += _METRICS_FLAGS
     if has_gate(cluster):
         command += _GATE_FLAGS
     elif build_user_middlewares(settings):
