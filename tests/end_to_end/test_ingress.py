@@ -12,6 +12,7 @@ from fairlead_cli.lab import network
 from fairlead_testing.lab.workloads import (
     DROPPED,
     OPEN,
+    build_http_route,
     build_ingress,
     build_object,
     build_pod,
@@ -118,14 +119,12 @@ def tenant(lab):
 def test_server_errors_and_failed_cron_jobs_are_reported_and_tenants_cannot_read_the_metrics(lab, tenant, pod):
     config = "events {} http { server { if ($host ~ ^scanned) { return 404; } return 500; } }"
     script = f"echo '{config}' >/tmp/nginx.conf; exec nginx -c /tmp/nginx.conf -g 'daemon off;'"
-    gateway = {"namespace": "fairlead-ingress", "name": "traefik"}
-    route = {"hostnames": ["routed.example.internal"], "rules": [{"backendRefs": [{"name": "web", "port": 80}]}]}
     job = {"backoffLimit": 0, "template": {"spec": build_pod("dump", script="exit 1", restartPolicy="Never")["spec"]}}
     tenant.apply_objects(
         build_pod("web", script=script),
         build_service("web"),
         build_ingress("web", {"broken.example.internal": "web", "scanned.example.internal": "web"}),
-        build_object("HTTPRoute", "web", "gateway.networking.k8s.io/v1", parentRefs=[gateway], **route),
+        build_http_route("web", "routed.example.internal"),
         build_object("CronJob", "dump", "batch/v1", schedule="@yearly", jobTemplate={"spec": job}),
     )
     tenant("create", "job", "dump-1", "--from=cronjob/dump")

@@ -15,7 +15,6 @@ from fairlead_wire.display.applications import (
     describe_state,
 )
 from fairlead_wire.display.formatting import get_short_name
-from fairlead_wire.protocol.applications import TRAFFIC_MINUTES
 
 MAX_ROWS = 10
 """More would not fit on one screen. The worst come first."""
@@ -47,11 +46,11 @@ def _format_sites(summaries: Summaries, now: float) -> str:
         [cluster, site.hostname, describe_state(site.state), describe_pods(site), describe_certificate(site, now)]
         for cluster, site in sites
     ]
-    if any(site.HasField("recent_requests") for _, site in sites):
-        headers += (f"REQUESTS ({TRAFFIC_MINUTES} MIN)", "5XX")
+    if minutes := max((site.recent_requests.minutes for _, site in sites), default=0):
+        headers += (f"REQUESTS ({minutes} MIN)", "5XX")
         for row, (_, site) in zip(rows, sites, strict=True):
             counts = (site.recent_requests.total, site.recent_requests.server_errors)
-            row += map(str, counts) if site.HasField("recent_requests") else ("-", "-")
+            row += map(str, counts) if site.recent_requests.measured else ("-", "-")
     return _format_rows(headers, rows, sum(summary.total_sites for summary in summaries.values()), len(summaries) > 1)
 
 

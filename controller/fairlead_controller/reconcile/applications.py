@@ -22,9 +22,9 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.status import site_traffic
 from fairlead_controller.plan.status.application_concerns import build_summary_request
+from fairlead_controller.plan.status.site_traffic import RouterIndex
 from fairlead_controller.store.port import Repositories, Store
 from fairlead_controller.wiring.ports import Clock, Instructions, Sessions
-from fairlead_wire.applications.routers import RouterIndex
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.protocol.applications import (
     ApplicationReport,

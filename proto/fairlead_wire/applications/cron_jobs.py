@@ -77,9 +77,9 @@ def assess_cron_job(key: Key, cron_job: CronJob) -> AppReport:
     if run is None or not run.failure or run.created_at < cron_job.succeeded_at:
         return report
     retry = f"`kubectl -n {namespace} create job NAME --from=cronjob/{name}`"
-    facts: tuple[str, ...] = (run.failure,)
+    fact = run.failure
     fix = f"Repeat the run with {retry}, and read its log."
     if run.name:
-        facts = (f"Job {namespace}/{run.name} failed", run.failure)
+        fact = f"its Job {namespace}/{run.name} failed: {run.failure}"
         fix = f"Run `kubectl -n {namespace} logs -l job-name={run.name}`. After the fix, repeat the run with {retry}."
-    return replace(report, state=AppState.DOWN, diagnosis=Diagnosis(JOB_FAILED, facts, fix, run.failed_at))
+    return replace(report, state=AppState.DOWN, diagnosis=Diagnosis(JOB_FAILED, (fact,), fix, run.failed_at))

@@ -6,7 +6,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from fairlead.api.v1 import applications_pb2
 from fairlead_wire.applications.wording import describe_cause
-from fairlead_wire.protocol.applications import ApplicationReport, AppReport, AppState, TenantReport
+from fairlead_wire.protocol.applications import TRAFFIC_MINUTES, ApplicationReport, AppReport, AppState, TenantReport
 
 MAX_LISTED = 100
 """One response can have the summaries of many clusters."""
@@ -39,6 +39,8 @@ def _build_site(site: AppReport) -> applications_pb2.Site:
         problem=describe_cause(site.diagnosis),
     )
     if site.traffic.is_measured:
+        message.recent_requests.measured = True
+        message.recent_requests.minutes = TRAFFIC_MINUTES
         message.recent_requests.total = min(site.traffic.requests, _MAX_COUNT)
         message.recent_requests.server_errors = min(site.traffic.errors, _MAX_COUNT)
     return message

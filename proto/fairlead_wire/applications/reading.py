@@ -56,11 +56,14 @@ async def read_objects(fetch: Fetch, now: float) -> ClusterObjects:
         await reader.read_nodes()
     if any(pod.trouble and pod.trouble.claims and not pod.trouble.has_sandbox for pod in objects.pods):
         await reader.read_storage()
-    pod_counts = Counter(pod.workload for pod in objects.pods)
-    is_incomplete = any(pod_counts[key] < item.replicas for key, item in objects.controllers.items())
-    if has_trouble or is_incomplete or any(service.is_pending for service in objects.services.values()):
+    if has_trouble or _has_missing_pods(objects) or any(service.is_pending for service in objects.services.values()):
         await reader.read_events()
     return objects
+
+
+def _has_missing_pods(objects: ClusterObjects) -> bool:
+    pod_counts = Counter(pod.workload for pod in objects.pods)
+    return any(pod_counts[key] < item.replicas for key, item in objects.controllers.items())
 
 
 def _is_addon(document: Document) -> bool:

@@ -20,12 +20,8 @@ _COUNTER = b"traefik_router_requests_total{"
 _SAMPLE = re.compile(r'code="(\d+)".*,router="([^"@]+)@kubernetes(?:gateway)?".*\} (\d[\d.]*(?:e\+\d\d)?)$')
 _WORD = re.compile(r"[^\W_]+")
 _DIGEST = re.compile(r"-[0-9a-f]{20}$")
-_GATEWAY = re.compile(r"-gw(?=-)")
 _DEFAULT_ENTRY_POINTS = ("web", "websecure")
 _DEFAULT_BACKEND_ROUTER = "default-router"
-
-Site = tuple[str, str]
-"""A hostname, and the namespace of its routes."""
 
 
 def parse_counters(lines: Iterable[bytes]) -> list[RouterCounter]:
@@ -46,7 +42,7 @@ def parse_counters(lines: Iterable[bytes]) -> list[RouterCounter]:
 
 def list_site_routers(routes: Iterable[Route]) -> list[SiteRouters]:
     """Return the names of each site's routers."""
-    names: dict[Site, set[str]] = defaultdict(set)
+    names: dict[tuple[str, str], set[str]] = defaultdict(set)
     for route in routes:
         for rule in route.rules:
             names[rule.host, route.key[0]].update(_list_router_names(route, rule))
@@ -55,7 +51,7 @@ def list_site_routers(routes: Iterable[Route]) -> list[SiteRouters]:
 
 def _list_router_names(route: Route, rule: Rule) -> Iterator[str]:
     if route.kind == "HTTPRoute":
-        yield _join_words("httproute", *route.key, "gw")
+        yield _join_words("httproute", *route.key, "gw")  # The names of the Gateway and the rule follow.
         return
     names = [_DIGEST.sub("", _join_words(*route.key, rule.host, rule.path))]
     if rule.host == ANY_HOST and rule.path == "/":
@@ -69,20 +65,3 @@ def _list_router_names(route: Route, rule: Rule) -> Iterator[str]:
 
 def _join_words(*parts: str) -> str:
     return "-".join(_WORD.findall("-".join(parts)))
-
-
-class RouterIndex:
-    """Finds the sites of a router."""
-
-    def __init__(self, sites: Iterable[SiteRouters] = ()) -> None:
-        self._sites: dict[str, list[Site]] = defaultdict(list)
-        for site in sites:
-            for router in site.routers:
-                self._sites[router].append((site.host, site.namespace))
-
-    def find_sites(self, router: str) -> list[Site]:
-        """Return the sites that a router serves. A name that fits several namespaces counts for none of them."""
-        # The name of an HTTPRoute's router continues with its Gateway.
-        names = [router, *(router[: match.end()] for match in reversed([*_GATEWAY.finditer(router)]))]
-        sites = next((self._sites[name] for name in names if name in self._sites), [])
-        return sites if len({namespace for _, namespace in sites}) == 1 else []

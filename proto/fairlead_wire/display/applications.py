@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from fairlead.api.v1 import applications_pb2
 from fairlead_wire.display.formatting import format_time_ago, format_time_until, to_epoch_seconds
-from fairlead_wire.protocol.applications import TRAFFIC_MINUTES
 
 _DATA_NAMES = {
     "volumes": "Volumes",
@@ -28,11 +27,11 @@ def describe_pods(item: applications_pb2.Site | applications_pb2.Workload) -> st
 
 def describe_requests(site: applications_pb2.Site) -> str:
     """Return a site's recent requests and server errors, such as "9 requests in 5 min, 3 with 5xx", or ""."""
-    if not site.HasField("recent_requests"):
+    if not site.recent_requests.measured:
         return ""
     requests = site.recent_requests
     noun = "request" if requests.total == 1 else "requests"
-    return f"{requests.total} {noun} in {TRAFFIC_MINUTES} min, {requests.server_errors} with 5xx"
+    return f"{requests.total} {noun} in {requests.minutes} min, {requests.server_errors} with 5xx"
 
 
 def describe_outdated_report(summary: applications_pb2.ApplicationSummary, cluster: str, now: float) -> str:

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from fairlead_testing.applications.pods import DAY, NOW, Object, build_condition, build_object, build_pod, format_age
-from fairlead_wire.protocol.cni import INGRESS_NAMESPACE
+from fairlead_wire.protocol.cni import INGRESS_METRICS_PORT, INGRESS_NAMESPACE
 from fairlead_wire.security.identity import encode_key_pem, generate_key
 
 HOST = "shop.example.com"
@@ -90,6 +90,29 @@ def build_node(name: str = "lab-1", is_ready: bool = True) -> Object:
     """Return a Node."""
     metadata = {"labels": {"kubernetes.io/hostname": name}}
     return build_object("Node", name, DAY, metadata, status={"conditions": [build_condition("Ready", is_ready)]})
+
+
+def build_cron_job(key: str = "shop/dump", status: Object | None = None, **spec: Any) -> Object:
+    """Return a CronJob."""
+    return build_object("CronJob", key, spec={"schedule": "@daily", **spec}, status=status or {})
+
+
+def build_job(result: str, age: float, cron_job: str = "shop/dump") -> Object:
+    """Return a Job of a CronJob. `result` is the condition "Complete" or "Failed", or empty while the Job runs."""
+    owner = {"kind": "CronJob", "name": cron_job.partition("/")[2], "controller": True}
+    conditions = [build_condition(result, True, age - 1, reason="BackoffLimitExceeded")] if result else []
+    return build_object(
+        "Job", f"{cron_job}-{age}", age, {"ownerReferences": [owner]}, status={"conditions": conditions}
+    )
+
+
+def build_metered_traefik(node: str = "lab-1") -> Object:
+    """Return a Traefik pod that serves metrics. The one on lab-1 replaces the default pod."""
+    container = {"ports": [{"name": "metrics", "containerPort": INGRESS_METRICS_PORT}]}
+    suffix = "a" if node == "lab-1" else node
+    return build_pod(
+        app=f"{INGRESS_NAMESPACE}/traefik", kind="DaemonSet", node=node, suffix=suffix, container=container
+    )
 
 
 def build_claim(phase: str = "Bound", key: str = "shop/data", storage_class: str = "local-path") -> Object:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import time
 from dataclasses import replace
 
 import pytest
@@ -21,7 +22,10 @@ from fairlead_testing.applications.agent import run_application_agent
 from fairlead_testing.applications.api import FakeKubernetes
 from fairlead_testing.applications.objects import (
     HOST,
+    build_cron_job,
     build_ingress,
+    build_job,
+    build_metered_traefik,
     build_service,
     build_site,
     build_tls_secret,
@@ -30,7 +34,7 @@ from fairlead_testing.applications.objects import (
 from fairlead_testing.applications.pods import build_pod, crashing, waiting
 from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_wire.applications.summary import MAX_REPORTS
-from fairlead_wire.protocol.applications import PodSockets
+from fairlead_wire.protocol.applications import PodSockets, RouterCounter
 from fairlead_wire.security.identity import Role
 
 CRASHING = build_pod(crashing())
@@ -315,3 +319,90 @@ def test_why_outlasts_the_controllers_wait_for_an_agent(fairlead, monkeypatch):
     monkeypatch.setattr(Client, "call", record_deadline)
     fairlead("why", "shop.example.com")
     assert min(deadlines) > application_explanations.TIMEOUT_SECONDS
+
+
+class Visitors:
+    """Adds requests for `HOST` to the counters of the lab's agents. Each round takes 30 seconds."""
+
+    def __init__(self, lab, monkeypatch):
+        self.lab = lab
+        self.now = time.time()
+        self.totals = RouterCounter("websecure-shop-web-shop-example-com")
+        monitor = lab.beside.server.deps.applications
+        monkeypatch.setattr(monitor, "_clock", replace(monitor._clock, now=lambda: self.now))
+
+    def visit(self, requests, errors, rounds=1):
+        for _ in range(rounds):
+            self.now += 30
+            totals = self.totals
+            self.totals = replace(totals, requests=totals.requests + requests, errors=totals.errors + errors)
+            for agent in self.lab.agents:
+                if agent.counters is not None:
+                    agent.counters = [self.totals]
+            self.lab.refresh()
+
+
+def test_sustained_server_errors_on_the_reachable_nodes_are_reported_until_requests_succeed(lab, fairlead, monkeypatch):
+    lab.create(3, ONE_CONTROL_PLANE).deploy(*(build_metered_traefik(f"lab-{number}") for number in (1, 2, 3)))
+    lab.agents[2].counters = None
+    visitors = Visitors(lab, monkeypatch)
+    visitors.visit(100, 100, rounds=2)
+    assert not lab.read_summary()["sites"][0]["recent_requests"]["measured"]
+
+    visitors.visit(10, 9, rounds=3)
+    [site] = lab.read_summary()["sites"]
+    assert (site["state"], site["recent_requests"]) == (
+        "degraded",
+        {"total": 60, "server_errors": 54, "measured": True, "minutes": 5},
+    )
+    assert [item for item in lab.list_warnings() if item[1] == HOST] == [("site-errors", HOST)]
+    assert re.search(rf"^{HOST} +degraded +1/1 +none +60 +54$", fairlead("status").out, re.M)
+    assert lab.explain(HOST)[0][1] == "server-errors"
+    assert "No problem" not in fairlead("why", HOST).out
+
+    visitors.visit(10, 0)
+    assert (lab.read_summary()["sites"][0]["state"], HOST in dict(map(reversed, lab.list_warnings()))) == ("up", False)
+
+
+def test_the_errors_of_a_site_that_is_down_cause_no_second_warning_during_or_after_the_outage(lab, monkeypatch):
+    lab.create().deploy(build_metered_traefik(), CRASHING)
+    visitors = Visitors(lab, monkeypatch)
+    visitors.visit(10, 10, rounds=8)
+    assert lab.list_warnings() == [("site-down", HOST)]
+    lab.deploy(build_metered_traefik())
+    visitors.visit(10, 10)
+    assert lab.list_warnings() == []
+    visitors.visit(0, 0)
+    assert lab.list_warnings() == []
+
+
+def test_an_agent_that_cannot_read_counters_is_not_asked(lab, monkeypatch):
+    lab.create(settings=ONE_CONTROL_PLANE).deploy(build_metered_traefik("lab-2"))
+    agent = run_application_agent(lab.beside.server, "lab-2", lab.kubernetes, is_old=True)
+    old = lab.beside.do(lab.beside.keep(agent))
+    lab.apply(ONE_CONTROL_PLANE)
+    Visitors(lab, monkeypatch).visit(10, 10, rounds=3)
+    assert (old.commands, lab.read_summary()["sites"][0]["recent_requests"]["measured"]) == ([], False)
+
+
+def test_a_failed_cron_job_is_a_warning_that_status_and_why_show(lab, fairlead):
+    lab.create().deploy(build_cron_job(), build_job("Failed", 600))
+    lab.refresh()
+    assert lab.list_warnings() == [("cronjob-failed", "shop/dump")]
+    assert [item["name"] for item in lab.read_summary()["failed_cron_jobs"]] == ["shop/dump"]
+    text = fairlead("status").out
+    assert re.search("^shop/dump +CronJob +failed", text, re.M)
+    assert "No problem" not in text
+    assert lab.explain("shop/dump")[0][1] == "job-failed"
+
+
+def test_status_shows_the_age_of_a_report_only_while_it_is_outdated(lab, fairlead):
+    lab.create().refresh()
+    assert not lab.read_summary().get("outdated_report_time")
+    lab.agents[0].error = "The API server is unreachable."
+    lab.refresh()
+    assert lab.read_summary()["outdated_report_time"]
+    assert re.search(r"outdated.*\d s ago", fairlead("status").out)
+    lab.agents[0].error = ""
+    lab.refresh()
+    assert not lab.read_summary().get("outdated_report_time")

@@ -112,6 +112,20 @@ def test_unknown_applications_are_not_shown_as_absent(card, applications):
     assert ("unknown" in text, f"No {card}" in text) == (True, False)
 
 
+def test_the_cards_show_requests_failed_cron_jobs_and_the_age_of_an_outdated_report():
+    site = pb.Site(
+        hostname="shop.test", state=UP, recent_requests={"total": 120, "server_errors": 37, "measured": True}
+    )
+    job = pb.Workload(kind="CronJob", name="shop/dump", state=DOWN)
+    fields = {"sites": [site], "total_sites": 1, "total_workloads": 1, "failed_cron_jobs": [job]}
+    current = build_cluster("a", **fields)
+    outdated = build_cluster("a", outdated_report_time={"seconds": 1}, **fields)
+
+    assert re.search(r"120 requests.* 37 ", render_text("sites", current))
+    assert ["outdated" in render_text("sites", cluster) for cluster in (current, outdated)] == [False, True]
+    assert re.search(r"shop/dump\s+failed", render_text("workloads", current))
+
+
 def test_the_fleet_shows_the_least_protected_cluster_for_each_kind_of_data():
     partial = build_backup("volumes", 60, total_items=2, backed_up_items=1)
     first = build_cluster("a", partial, build_backup("etcd", 60))

@@ -201,7 +201,7 @@ def test_host_ports_can_be_enabled_and_disabled(pool, service_type):
     objects = converge_objects(world)
     daemon_set = objects["daemonset/fairlead-ingress/traefik"]["spec"]
     container = daemon_set["template"]["spec"]["containers"][-1]
-    assert [port["hostPort"] for port in container["ports"]] == [80, 443]
+    assert [port["hostPort"] for port in container["ports"] if "hostPort" in port] == [80, 443]
     assert "maxSurge" not in daemon_set["updateStrategy"]["rollingUpdate"]
     assert "hostNetwork" not in daemon_set["template"]["spec"]
     flags = " ".join(container["command"])
@@ -271,3 +271,20 @@ def test_a_cluster_of_0_4_0_gets_the_gate_with_its_next_pods_and_keeps_its_routi
         assert "ingress-gate" in list_revision_image_names(cluster)
         assert "--entrypoints.web.reuseport" in traefik["command"]
         assert "--providers.kubernetesingress.strictprefixmatching" not in traefik["command"]
+
+
+@pytest.mark.parametrize("edition", [Edition.ETCD_MEMBERSHIP, LATEST_EDITION])
+def test_request_metrics_arrive_with_an_apply_and_are_closed_to_tenants_and_the_internet(edition):
+    addons = {**HOST_PORTS, "networkPolicies": True}
+    cluster = build_cluster(addons=addons, tenants={"shop": {}}, monitoring={"exposeComponents": True})
+    objects = converge_objects(World((build_node(1),), replace(cluster, edition=edition)))
+    container = objects[DAEMON_SET]["spec"]["template"]["spec"]["containers"][-1]
+    [policy] = (item for name, item in objects.items() if name.startswith("networkpolicy/shop/"))
+    [rule] = (rule for rule in policy["spec"]["egress"] if "fairlead-ingress" in json.dumps(rule))
+    is_new = edition == LATEST_EDITION
+
+    assert any(flag.startswith("--metrics.") for flag in container["command"]) == is_new
+    assert ("service/fairlead-ingress/fairlead-traefik-metrics" in objects) == is_new
+    assert [port["port"] for port in rule.get("ports", ())] == ([80, 443] if is_new else [])
+    assert [port["containerPort"] for port in container["ports"] if "hostPort" in port] == [80, 443]
+    assert [port["port"] for port in objects["service/fairlead-ingress/traefik"]["spec"]["ports"]] == [80, 443]

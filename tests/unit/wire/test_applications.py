@@ -413,7 +413,7 @@ async def test_lists_are_limited_to_the_worst_and_the_totals_count_every_page():
             build_service(f"shop/lb-{number}", type="LoadBalancer"),
         ]
     report = await summarize(objects)
-    assert [*map(len, (report.sites, report.workloads, report.load_balancers))] == [MAX_REPORTS] * 3
+    assert [*map(len, (report.sites, report.workloads, report.load_balancers))] == [MAX_REPORTS, count, MAX_REPORTS]
     assert (report.total_sites, report.failing_sites, report.sites[0].name) == (count + 2, 1, "z.example.com")
     assert (report.total_workloads, report.total_unready_workloads) == (count + 1, count)
 

@@ -8,18 +8,19 @@ never counts, a quiet site is judged over a longer time, and the first good peri
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from typing import NamedTuple
 
-from fairlead_wire.applications.routers import RouterIndex, Site
 from fairlead_wire.protocol.applications import (
     TRAFFIC_MINUTES,
     AppReport,
     AppState,
     RouterCounter,
+    SiteRouters,
     SiteTraffic,
     Traffic,
 )
@@ -30,9 +31,29 @@ MIN_PERIOD_REQUESTS = 2
 FAILING_PERIODS = 3
 MIN_ERROR_SHARE = 0.25
 MIN_ERRORS = 5
+_GATEWAY = re.compile(r"-gw(?=-)")
 
+Site = tuple[str, str]
+"""A hostname, and the namespace of its routes."""
 Counters = Mapping[str, Mapping[str, RouterCounter]]
 """By the UID of the pod, and the name of the router."""
+
+
+class RouterIndex:
+    """Finds the sites of a router."""
+
+    def __init__(self, sites: Iterable[SiteRouters] = ()) -> None:
+        self._sites: dict[str, list[Site]] = defaultdict(list)
+        for site in sites:
+            for router in site.routers:
+                self._sites[router].append((site.host, site.namespace))
+
+    def find_sites(self, router: str) -> list[Site]:
+        """Return the sites that a router serves. A name that fits several namespaces counts for none of them."""
+        # The name of an HTTPRoute's router continues with its Gateway.
+        names = [router, *(router[: match.end()] for match in reversed([*_GATEWAY.finditer(router)]))]
+        sites = next((self._sites[name] for name in names if name in self._sites), [])
+        return sites if len({namespace for _, namespace in sites}) == 1 else []
 
 
 class Sample(NamedTuple):

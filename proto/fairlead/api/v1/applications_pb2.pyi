@@ -86,25 +86,33 @@ Global___OffSiteBackupState: _TypeAlias = OffSiteBackupState  # noqa: Y015
 
 @_typing.final
 class RecentRequests(_message.Message):
-    """The requests that the ingress add-on has served for a site in the last 5 minutes, on all reachable nodes."""
+    """The requests that the ingress add-on has served for a site in the last minutes, on all reachable nodes."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     TOTAL_FIELD_NUMBER: _builtins.int
     SERVER_ERRORS_FIELD_NUMBER: _builtins.int
+    MEASURED_FIELD_NUMBER: _builtins.int
+    MINUTES_FIELD_NUMBER: _builtins.int
     total: _builtins.int
     """The number of requests."""
     server_errors: _builtins.int
     """The number of responses with a 5xx status."""
+    measured: _builtins.bool
+    """Whether the requests are counted. If not, the other fields are 0."""
+    minutes: _builtins.int
+    """The length of the period, in minutes."""
     def __init__(
         self,
         *,
         total: _builtins.int = ...,
         server_errors: _builtins.int = ...,
+        measured: _builtins.bool = ...,
+        minutes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["server_errors", b"server_errors", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["measured", b"measured", "minutes", b"minutes", "server_errors", b"server_errors", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -139,7 +147,7 @@ class Site(_message.Message):
 
     @_builtins.property
     def recent_requests(self) -> Global___RecentRequests:
-        """The site's recent requests. Unset if they are not measured."""
+        """The site's recent requests."""
 
     def __init__(
         self,
