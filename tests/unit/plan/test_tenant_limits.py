@@ -297,6 +297,9 @@ def test_tenants_reach_the_ingress_ports_only_if_traefik_trusts_no_node(settings
     cluster = build_cluster(tenants={"shop": {}}, addons={"ingress": {"hostPorts": True, **settings}})
     world = run(cluster)
     rules = find_object(world, "networkpolicy/shop/tenant")["spec"]["egress"]
-    assert any({"port": 443, "protocol": "TCP"} in rule.get("ports", ()) for rule in rules) == is_open
+    assert (
+        any({"port": 443, "protocol": "TCP"} in rule.get("ports", ()) for rule in rules if "ipBlock" in rule["to"][0])
+        == is_open
+    )
     notes = [[*list_tenant_site_notes(old, cluster, world.snapshot().fleet)] for old in (RELEASED, cluster)]
     assert [*map(bool, notes)] == [not is_open, False]
