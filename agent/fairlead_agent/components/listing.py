@@ -25,7 +25,8 @@ MAX_PAGE_BYTES = MAX_MESSAGE_BYTES // 2
 """A message over gRPC's limit would close the agent's session."""
 _RESOURCES_BY_API = {
     "/api/v1": (
-        "namespaces nodes persistentvolumeclaims persistentvolumes pods replicationcontrollers resourcequotas services"
+        "events namespaces nodes persistentvolumeclaims persistentvolumes pods replicationcontrollers resourcequotas "
+        "services"
     ),
     "/apis/apiextensions.k8s.io/v1": "customresourcedefinitions",
     "/apis/apps/v1": "controllerrevisions daemonsets deployments replicasets statefulsets",

@@ -48,6 +48,8 @@ def why(
 
     Use this command to troubleshoot a site, node, component or cluster. It shows the current state, its cause, the
     user who requested the change, and what to do next. It also shows what a pending change is waiting for.
+
+    A tenant's member can explain only the tenant's sites and workloads.
     """
 
     async def work(client: Client) -> tuple[Sequence[explanations_pb2.Explanation], list[SetupTask]]:

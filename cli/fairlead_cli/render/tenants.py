@@ -13,6 +13,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_fields, format_table
 from fairlead_wire.display import tenants
 from fairlead_wire.display.formatting import get_short_name
+from fairlead_wire.protocol.applications import SITE
 
 _FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r", "\n")
 _TENANT_COLUMNS = ("month", "cluster", "tenant", "deleted")
@@ -21,11 +22,17 @@ _TENANT_COLUMNS = ("month", "cluster", "tenant", "deleted")
 def convert_tenant(tenant: pb.Tenant) -> dict[str, Any]:
     """Return a tenant as plain data."""
     data = to_plain(tenant)
-    for resource in tenants.RESOURCES:
-        data[resource] = {field: tenants.get_amount(getattr(tenant, resource), field) for field in data[resource]}
+    _convert_amounts(tenant, data)
+    for quota, quota_data in zip(tenant.namespace_quotas, data["namespace_quotas"], strict=True):
+        _convert_amounts(quota, quota_data)
     if not tenant.HasField("applications"):
-        del data["applications"]
+        del data["applications"], data["fixes"]
     return data
+
+
+def _convert_amounts(owner: pb.Tenant | pb.NamespaceQuota, data: dict[str, Any]) -> None:
+    for resource in tenants.RESOURCES.keys() & data.keys():
+        data[resource] = {field: tenants.get_amount(getattr(owner, resource), field) for field in data[resource]}
 
 
 def format_tenants_table(items: Sequence[pb.Tenant], wide: bool) -> str:
@@ -56,16 +63,28 @@ def format_tenant_status(tenant: pb.Tenant, now: float) -> str:
         ("Domains", ", ".join(tenant.domains)),
         ("Image prefix", tenant.image_prefix),
     )
-    summary = tenant.applications
-    problems = [(site.hostname, site.problem) for site in summary.sites]
-    problems += ((f"{item.kind} {item.name}", item.problem) for item in summary.unready_workloads)
+    namespaces = tenants.list_namespace_rows(tenant)
     sections = (
         format_fields(fields),
         format_table(("RESOURCE", "QUOTA", "REQUESTED", "USED"), tenants.list_quota_rows(tenant)),
-        *format_applications({cluster: summary}, now),
-        "\n".join(f"{subject}: {problem}" for subject, problem in problems if problem),
+        format_table(("NAMESPACE", *map(str.upper, tenants.NAMESPACE_RESOURCES)), namespaces) if namespaces else "",
+        *format_applications({cluster: tenant.applications}, now),
+        "\n".join(_format_problems(tenant)),
     )
     return "\n\n".join(filter(None, sections))
+
+
+def _format_problems(tenant: pb.Tenant) -> Iterator[str]:
+    """Yield a line for each problem of a site or a workload, and another for its fix."""
+    summary = tenant.applications
+    fixes = {(item.kind, item.name): item.fix for item in tenant.fixes}
+    problems = [(SITE, site.hostname, site.problem) for site in summary.sites]
+    problems += ((item.kind, item.name, item.problem) for item in summary.unready_workloads)
+    for kind, name, problem in problems:
+        if problem:
+            yield f"{name}: {problem}" if kind == SITE else f"{kind} {name}: {problem}"
+        if fix := fixes.get((kind, name)):
+            yield f"  → {fix}"
 
 
 def _list_periods(usages: Sequence[pb.TenantUsage]) -> Iterator[tuple[pb.TenantUsage, pb.UsagePeriod]]:

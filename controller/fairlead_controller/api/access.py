@@ -136,7 +136,7 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
     "fairlead.api.v1.EventService": {
         "ListEvents": AccessRule(VIEWERS, FILTERED),
         "WatchEvents": AccessRule(VIEWERS, FILTERED),
-        "Explain": AccessRule(VIEWERS, FILTERED),
+        "Explain": AccessRule(ALL_USERS, FILTERED),
     },
     "fairlead.api.v1.EndpointService": {
         "GetEndpoints": AccessRule(VIEWERS),

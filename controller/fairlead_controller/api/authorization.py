@@ -34,7 +34,7 @@ from fairlead_wire.util.storable_text import describe_unstorable
 _log = structlog.get_logger(__name__)
 
 FIRST_REQUEST_TIMEOUT_SECONDS = 0.5
-LAST_SEEN_INTERVAL_SECONDS = 3600.0
+LAST_SEEN_INTERVAL_SECONDS = 60.0
 MAX_AUDITED_DENIALS_PER_MINUTE = 100
 """The limit is per user name. It prevents a revoked certificate from filling the disk. Members have lower limits."""
 AUDIT_TOPIC = "audit"

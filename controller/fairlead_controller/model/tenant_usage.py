@@ -7,8 +7,8 @@ clock is set back.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -28,13 +28,17 @@ class Amounts(NamedTuple):
 
 @dataclass(frozen=True)
 class TenantSample:
-    """One tenant at one time. None is unknown. `used` has no storage, because that has a different source."""
+    """One tenant at one time. None is unknown. `used` has no storage, because that has a different source.
+
+    `namespaces` has the requested amounts and the number of pods of each namespace whose quota was read.
+    """
 
     at: float = 0.0
     requested: Amounts | None = None
     pods: int | None = None
     used: Amounts | None = None
     used_storage: float | None = None
+    namespaces: Mapping[str, tuple[Amounts, int]] = field(default_factory=dict)
 
 
 class UsageTotals(NamedTuple):

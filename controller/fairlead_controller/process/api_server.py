@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 import grpc
 
@@ -31,8 +32,10 @@ from fairlead.api.v1 import (
     volumes_pb2_grpc,
     web_pb2_grpc,
 )
+from fairlead_controller.api.actions.live_objects import list_summaries
 from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.interceptor import AccessInterceptor
+from fairlead_controller.api.member_routing import route_members
 from fairlead_controller.api.services.agents import AgentService
 from fairlead_controller.api.services.audit import AuditService
 from fairlead_controller.api.services.backups import BackupService
@@ -57,17 +60,26 @@ from fairlead_controller.api.services.sso import SsoLoginService, SsoService
 from fairlead_controller.api.services.tokens import TokenService
 from fairlead_controller.api.services.volumes import VolumeService
 from fairlead_controller.api.services.web import Dashboard, WebService
+from fairlead_controller.api.views.application_explanations import refresh_quickly
 from fairlead_controller.api.views.fleet_status import FleetStatusCollector
 from fairlead_controller.grpc_server.errors import ErrorInterceptor
 from fairlead_controller.grpc_server.values import ValueInterceptor
 from fairlead_controller.grpc_server.wait_notices import WaitNoticeInterceptor
 from fairlead_controller.process.features import add_feature_services, build_tenant_reports
+from fairlead_controller.tenants.explain_service import MemberExplainService
+from fairlead_controller.tenants.live_objects import TenantObjects
 from fairlead_controller.users.invitations import InvitationService
 
 
 def build_fleet_interceptors(deps: ApiDependencies) -> Sequence[grpc.aio.ServerInterceptor]:
     """Return the gRPC interceptors of the fleet listener, outermost first."""
     return (ErrorInterceptor(), AccessInterceptor(deps), ValueInterceptor(), WaitNoticeInterceptor())
+
+
+def _build_event_service(deps: ApiDependencies, collector: FleetStatusCollector) -> EventService:
+    objects = TenantObjects(deps, partial(list_summaries, deps))
+    for_members = MemberExplainService(objects, deps.applications.get_status, partial(refresh_quickly, deps))
+    return route_members("fairlead.api.v1.EventService", EventService(deps, collector), for_members)
 
 
 def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: Dashboard) -> None:
@@ -84,7 +96,7 @@ def add_api_services(server: grpc.aio.Server, deps: ApiDependencies, dashboard: 
     certificates_pb2_grpc.add_CertificateServiceServicer_to_server(CertificateService(deps), server)
     nodes_pb2_grpc.add_TokenServiceServicer_to_server(TokenService(deps), server)
     agents_pb2_grpc.add_AgentServiceServicer_to_server(AgentService(deps), server)
-    events_pb2_grpc.add_EventServiceServicer_to_server(EventService(deps, collector), server)
+    events_pb2_grpc.add_EventServiceServicer_to_server(_build_event_service(deps, collector), server)
     relays_pb2_grpc.add_RelayServiceServicer_to_server(RelayService(deps), server)
     fleet_pb2_grpc.add_FleetServiceServicer_to_server(FleetService(deps, collector, list_tenants), server)
     fleet_ca_pb2_grpc.add_FleetCaServiceServicer_to_server(FleetCaService(deps), server)

@@ -471,7 +471,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "bandwidth": (
             "Bandwidth limit of each new pod in each direction, in bits per second, such as `100M` or `1G`. The "
-            "runtime first allows a burst of about 250 MB. A custom CNI must support Kubernetes' bandwidth annotations."
+            "runtime first allows a burst of 512 MiB. A custom CNI must support Kubernetes' bandwidth annotations."
         ),
         "admins": (
             "Users who can manage workloads in the tenant's namespace. Create a kubeconfig for each with "

@@ -7,13 +7,12 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from fairlead.api.v1 import applications_pb2
 from fairlead.api.v1 import tenants_pb2 as pb
 from fairlead_controller.api.resource_names import CLUSTERS, format_resource_name
-from fairlead_controller.api.views.applications import MAX_HIDDEN_FAILURES
 from fairlead_controller.api.views.messages import to_timestamp
 from fairlead_controller.model.applications import ApplicationStatus
 from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.model.tenant_usage import (
     DAY_SECONDS,
     Month,
@@ -24,11 +23,12 @@ from fairlead_controller.model.tenant_usage import (
 )
 from fairlead_controller.plan.tenant_quotas import divide_quota
 from fairlead_controller.store.port import Repositories, Store
+from fairlead_controller.tenants.applications import list_problems, require_tenant_report
 from fairlead_controller.tenants.decisions.image_quota import count_image_bytes, format_image_prefix
 from fairlead_controller.tenants.decisions.usage_samples import to_number
 from fairlead_controller.wiring.ports import FleetImages
 from fairlead_wire.applications.messages import build_summary_message
-from fairlead_wire.errors import Invalid, Missing
+from fairlead_wire.errors import Invalid, Missing, Unreachable
 from fairlead_wire.security.identity import Principal, TenantScope
 
 _HOUR = 3600
@@ -102,11 +102,11 @@ class TenantReports:
         cpu, memory, storage = sample.requested or (None, None, None)
         used_cpu, used_memory, _ = sample.used or (None, None, None)
         image_bytes = count_image_bytes(self._images.all(), scope)
-        status = self._get_applications(scope.cluster)
-        return pb.Tenant(
+        namespaces = divide_quota(scope.name, settings)
+        tenant = pb.Tenant(
             name=scope.name,
             cluster=format_resource_name(CLUSTERS, scope.cluster),
-            namespaces=divide_quota(scope.name, settings),
+            namespaces=namespaces,
             domains=settings.domains,
             image_prefix=format_image_prefix(scope),
             cpu=pb.TenantResource(quota=to_number(settings.cpu), requested=cpu, used=used_cpu),
@@ -114,17 +114,36 @@ class TenantReports:
             storage=pb.TenantResource(quota=to_number(settings.storage), requested=storage, used=sample.used_storage),
             pods=pb.TenantResource(quota=settings.pods, requested=sample.pods, used=sample.pods),
             images=pb.TenantResource(quota=to_number(settings.images), requested=image_bytes, used=image_bytes),
-            applications=_build_applications(status, scope.name) if with_applications else None,
+            namespace_quotas=[_build_namespace_quota(name, part, sample) for name, part in namespaces.items()],
         )
+        if with_applications:
+            _add_applications(tenant, self._get_applications(scope.cluster))
+        return tenant
 
 
-def _build_applications(status: ApplicationStatus, name: str) -> applications_pb2.ApplicationSummary:
-    """Return a tenant's summary. The cluster's own error is not shown, because it can name nodes."""
-    reports = status.report.tenants if status.report and status.failures <= MAX_HIDDEN_FAILURES else ()
-    if report := next((item for item in reports if item.name == name), None):
-        return build_summary_message(report)
-    error = "No agent has reported the applications. Ask a fleet admin to check the cluster and upgrade its agents."
-    return applications_pb2.ApplicationSummary(error=error)
+def _build_namespace_quota(name: str, settings: Tenant, sample: TenantSample) -> pb.NamespaceQuota:
+    amounts, pods = sample.namespaces.get(name, (None, None))
+    cpu, memory, storage = amounts or (None, None, None)
+    return pb.NamespaceQuota(
+        name=name,
+        cpu=pb.TenantResource(quota=to_number(settings.cpu), requested=cpu),
+        memory=pb.TenantResource(quota=to_number(settings.memory), requested=memory),
+        storage=pb.TenantResource(quota=to_number(settings.storage), requested=storage),
+        pods=pb.TenantResource(quota=settings.pods, requested=pods, used=pods),
+    )
+
+
+def _add_applications(tenant: pb.Tenant, status: ApplicationStatus) -> None:
+    """Set a tenant's summary and fixes, or the reason why they are unknown."""
+    try:
+        report = require_tenant_report(status, tenant.name)
+    except Unreachable as error:
+        tenant.applications.error = f"{error.message} {error.next_step}"
+        return
+    tenant.applications.CopyFrom(build_summary_message(report))
+    for item in list_problems(report):
+        if item.diagnosis.fix:
+            tenant.fixes.add(kind=item.kind, name=item.name, code=item.diagnosis.code, fix=item.diagnosis.fix)
 
 
 def parse_month(text: str, now: float) -> Month:

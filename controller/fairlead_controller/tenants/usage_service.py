@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from importlib.metadata import version
 from typing import Any
 
 from fairlead.api.v1 import tenants_pb2 as pb
@@ -22,6 +23,7 @@ class TenantService(tenants_pb2_grpc.TenantServiceServicer):
     def __init__(self, core: Core, reports: usage_reports.TenantReports) -> None:
         self._core = core
         self._reports = reports
+        self._version = version("fairlead")
 
     async def ListTenants(self, request: pb.ListTenantsRequest, context: Any) -> pb.ListTenantsResponse:
         """List the tenants with their quotas and latest samples."""
@@ -34,6 +36,7 @@ class TenantService(tenants_pb2_grpc.TenantServiceServicer):
         return pb.ListTenantsResponse(
             tenants=[self._reports.build_tenant(item, found[item], request.include_applications) for item in page],
             next_page_token=token,
+            controller_version=self._version,
         )
 
     async def GetTenantUsage(self, request: pb.GetTenantUsageRequest, context: Any) -> pb.GetTenantUsageResponse:

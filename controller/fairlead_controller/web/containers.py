@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from typing import Any
 
 from fairlead.api.v1 import docker_pb2 as pb
 from fairlead_controller.api.dependencies import ApiDependencies
@@ -20,6 +21,10 @@ _POD_LABEL, _NAMESPACE_LABEL, _CONTAINER_LABEL = (
 )
 _OLD_AGENT_MESSAGE = "The agent on this node is too old to read pod logs. Run `fairlead fleet agents upgrade`."
 _MACROS = load_macros("node")
+
+SendEvent = Callable[[str, object], Awaitable[None]]
+LogFollower = Callable[[SendEvent], Coroutine[Any, Any, None]]
+"""Sends one log to a page's stream, and never returns."""
 
 
 async def render_containers(deps: ApiDependencies, node: str) -> Fragments:
@@ -54,26 +59,36 @@ def _describe_container(container: pb.DockerContainer) -> tuple[str, str]:
     return ("Fairlead", container.fairlead) if container.fairlead else ("other", container.names[0])
 
 
-async def follow_log(
-    deps: ApiDependencies, node: str, container: str, send_event: Callable[[str, object], Awaitable[None]]
-) -> None:
-    """Send a container's last log lines, then each new line, and finally the reason why the log ended.
-
-    `container` is a Docker container, or NAMESPACE/POD/CONTAINER for a pod on containerd.
-    The function never returns, because that would close the stream that also carries the logs of other nodes.
-    """
+def build_log_request(node: str, container: str) -> pb.ReadLogsRequest:
+    """Build the request that follows a Docker container, or NAMESPACE/POD/CONTAINER for a pod on containerd."""
     request = pb.ReadLogsRequest(node=f"nodes/{node}", follow=True, tail=TAIL_LINES)
     if "/" in container.lstrip("/"):
         request.pod_container = container
     else:
         request.container = container
+    return request
+
+
+async def send_log_lines(
+    responses: AsyncIterator[bytes], lines: LogLineDecoder, label: str, send_event: SendEvent
+) -> None:
+    """Send the complete lines in the responses of `ReadLogs`. The page shows `label` before each line."""
+    async for response in responses:
+        if complete_lines := lines.feed(pb.ReadLogsResponse.FromString(response)):
+            await send_event("lines", {"node": label, "lines": complete_lines})
+
+
+async def follow_log(deps: ApiDependencies, node: str, container: str, send_event: SendEvent) -> None:
+    """Send a container's last log lines, then each new line, and finally the reason why the log ended.
+
+    The function never returns, because that would close the stream that also carries the logs of other nodes.
+    """
+    request = build_log_request(node, container)
     lines = LogLineDecoder()
     end_reason = f"Container {container} stopped or was replaced. Reload the page to see newer logs."
     try:
         async with call_docker(deps, "ReadLogs", request) as responses:
-            async for response in responses:
-                if complete_lines := lines.feed(pb.ReadLogsResponse.FromString(response)):
-                    await send_event("lines", {"node": node, "lines": complete_lines})
+            await send_log_lines(responses, lines, node, send_event)
     except FairleadError as error:
         is_agent_too_old = isinstance(error, Invalid) and request.pod_container
         end_reason = _OLD_AGENT_MESSAGE if is_agent_too_old else str(error)

@@ -31,7 +31,7 @@ from fairlead_controller.plan.status.checks import ROLLOUT_PAUSED
 from fairlead_controller.tenants.usage_reports import TenantReports
 from fairlead_controller.volumes.coverage import find_schedule_gap
 from fairlead_controller.web.charts import build_charts
-from fairlead_controller.web.containers import render_containers
+from fairlead_controller.web.containers import LogFollower, follow_log, render_containers
 from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HIDDEN_KINDS, ROUTINE_KINDS, EventQuery
 from fairlead_controller.web.fleet_map import FleetMap
 from fairlead_controller.web.html import load_macros
@@ -71,7 +71,7 @@ PATHS = {
 }
 """Maps each URL path to a page name. The page has a template NAME.html and a method `Pages.build_NAME_page`."""
 MEMBER_PAGE = "tenants"
-"""The only page that a tenant's member can open. The RPCs of all other pages deny members."""
+"""The start page of a tenant's member. The RPCs of all other pages in this module deny members."""
 
 
 @dataclass(frozen=True)
@@ -107,14 +107,14 @@ class Page:
     """A dashboard page, with the RPC and request that it is authorized as.
 
     `deferred` has fragments that are sent only over the stream, so that loading a page never waits for a node.
-    `list_logs` returns the node and container of each log to follow.
+    `list_logs` returns a function for each log to follow.
     """
 
     method: str
     request: Message | None
     fragments: LiveFragments
     deferred: Sequence[LiveFragments] = ()
-    list_logs: Callable[[], Awaitable[Sequence[tuple[str, str]]]] | None = None
+    list_logs: Callable[[], Awaitable[Sequence[LogFollower]]] | None = None
 
 
 class Pages:
@@ -126,9 +126,12 @@ class Pages:
         self.tenants = TenantReports(deps.store, deps.images, deps.tenant_samples, deps.applications.get_status)
         self._create_fragments = partial(LiveFragments, deps.feed)
         self._volumes_listed_at: dict[str, float] = {}
-        self.get_page: Callable[[PageRequest], Page] = lru_cache(MAX_CACHED_PAGES)(
-            lambda view: getattr(self, f"build_{view.page}_page")(view)
-        )
+        self.get_page: Callable[[PageRequest], Page] = lru_cache(MAX_CACHED_PAGES)(self.build_page)
+
+    def build_page(self, view: PageRequest) -> Page:
+        """Build the requested page without the cache."""
+        page: Page = getattr(self, f"build_{view.page}_page")(view)
+        return page
 
     def build_fleet_page(self, view: PageRequest) -> Page:
         """Build the overview page with the fleet's concerns, applications, node map, operations and events."""
@@ -269,7 +272,11 @@ class Pages:
                 "events": await self._render_recent_events(view, cluster=view.name),
             }
 
-        deferred = self._create_fragments(partial(self._refresh_volumes, view.name), "volumes")
+        async def render_volumes() -> Fragments:
+            await self.refresh_volumes(view.name)
+            return {"volumes": await self._render_volumes(view.name)}
+
+        deferred = self._create_fragments(render_volumes, "volumes")
         return Page("ClusterService/ListRevisions", request, self._create_fragments(render_fragments), [deferred])
 
     def build_pods_page(self, view: PageRequest) -> Page:
@@ -289,14 +296,13 @@ class Pages:
         deferred = self._create_fragments(render_pods, "containers")
         return Page("ClusterService/GetCluster", request, self._create_fragments(render_fragments), [deferred])
 
-    async def _refresh_volumes(self, name: str) -> Fragments:
-        """List a cluster's volumes again, unless that was done recently for any viewer, and render them."""
+    async def refresh_volumes(self, name: str) -> None:
+        """List a cluster's volumes again, unless that was done recently for any viewer."""
         now = self._deps.clock.now()
         if abs(now - self._volumes_listed_at.get(name, 0.0)) >= VOLUME_REFRESH_SECONDS:
             self._volumes_listed_at[name] = now
             with suppress(FairleadError):  # the inventory has the error, and the rest of the page must stay live
                 await self._deps.volumes.refresh(name)
-        return {"volumes": await self._render_volumes(name)}
 
     async def _render_volumes(self, name: str) -> Markup:
         """Render a cluster's volumes as last listed."""
@@ -368,8 +374,8 @@ class Pages:
             authorize_method("/fairlead.api.v1.DockerService/ReadLogs", get_caller())
             return {"about": _NODE.about_logs(container, await find_nodes(), MAX_LOGS)}
 
-        async def list_logs() -> list[tuple[str, str]]:
-            return [(node, container) for node in (await find_nodes())[:MAX_LOGS]]
+        async def list_logs() -> Sequence[LogFollower]:
+            return [partial(follow_log, self._deps, node, container) for node in (await find_nodes())[:MAX_LOGS]]
 
         return Page("NodeService/ListNodes", None, self._create_fragments(render_fragments), list_logs=list_logs)
 

@@ -6,7 +6,7 @@ can contain secrets.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -71,10 +71,14 @@ class PodTable:
             pods = await list_summaries(self._deps, cluster, query, build_pod_row, MAX_LISTED_PODS + 1)
         except FairleadError as error:
             return _MACROS.remark(f"Cannot list the pods. {error}")
-        rows = [pod for pod in pods[:MAX_LISTED_PODS] if self._search in pod.name]
-        rows.sort(key=lambda row: (row.health in ("healthy", "completed"), row.namespace, row.name))
+        rows = sort_pod_rows(pod for pod in pods[:MAX_LISTED_PODS] if self._search in pod.name)
         searched = MAX_LISTED_PODS if len(pods) > MAX_LISTED_PODS else 0
         return _MACROS.pods(rows[:MAX_POD_ROWS], len(rows), searched, not self._node)
+
+
+def sort_pod_rows(rows: Iterable[PodRow]) -> list[PodRow]:
+    """Sort pods by name, starting with those that have a problem."""
+    return sorted(rows, key=lambda row: (row.health in ("healthy", "completed"), row.namespace, row.name))
 
 
 def build_pod_row(pod: Mapping[str, Any]) -> PodRow:

@@ -11,7 +11,6 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from starlette.applications import Starlette
-from starlette.datastructures import QueryParams
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
@@ -25,9 +24,9 @@ from fairlead_controller.api.services.sso import DASHBOARD_CALLBACK_PATH
 from fairlead_controller.api.views.metrics import render_metrics
 from fairlead_controller.model.user import WebSession
 from fairlead_controller.web.calls import authorize_as_rpc
-from fairlead_controller.web.containers import follow_log
 from fairlead_controller.web.event_stream import EventStream
 from fairlead_controller.web.html import TEMPLATES
+from fairlead_controller.web.member_pages import MemberPages
 from fairlead_controller.web.pages import MEMBER_PAGE, PATHS, PageRequest, Pages
 from fairlead_controller.web.security import SecurityMiddleware
 from fairlead_controller.web.sign_in import SessionAuthenticator, get_client_address
@@ -49,6 +48,7 @@ class Routes:
     ) -> None:
         self._deps = deps
         self._pages = pages
+        self._get_page = MemberPages(deps, pages).get_page
         self._authenticator = authenticator
         self._closing = closing
         # A tunnel has no fixed URL that a provider could redirect to, and its user is already logged in.
@@ -81,7 +81,7 @@ class Routes:
         call, view = await self._authenticate_page_request(name, request)
         if call.principal.tenant and name == PATHS["/"]:
             return RedirectResponse(f"/{MEMBER_PAGE}", 303)
-        page = self._pages.get_page(view)
+        page = self._get_page(view)
         async with authorize_as_rpc(self._deps, call, page.method, page.request):
             await page.fragments.cache.get()
         return _render_template(
@@ -110,7 +110,7 @@ class Routes:
 
     async def _send_updates(self, call: CallContext, view: PageRequest, request: Request, stream: EventStream) -> None:
         """Send a page's fragments and logs until the browser disconnects, the session ends or the server stops."""
-        page = self._pages.get_page(view)
+        page = self._get_page(view)
         async with authorize_as_rpc(self._deps, call, page.method, page.request):
             # Render before the first heartbeat, so that a page that fails to render never shows as live.
             await page.fragments.cache.get()
@@ -118,7 +118,7 @@ class Routes:
             await stream.run(
                 stream.send_fragments(page.fragments, request.path_params["version"]),
                 *(stream.send_fragments(fragments) for fragments in page.deferred),
-                *(follow_log(self._deps, node, container, stream.send_event) for node, container in logs),
+                *(follow(stream.send_event) for follow in logs),
                 self._authenticator.watch_for_revocation(request),
                 self._closing.wait(),
             )
@@ -164,10 +164,8 @@ class Routes:
         """Authenticate the browser, and return the call context and the inputs of the requested page."""
         call = self._build_call_context(request, await self._authenticator.authenticate_browser(request))
         request.state.who = caller = call.principal
-        query = request.query_params
-        if caller.tenant:  # Each distinct query has its own renderer, and a member's page uses only the month.
-            query = QueryParams({"month": query["month"]} if "month" in query else {})
-        return call, PageRequest(name, request.path_params.get("name", ""), str(query), caller.role, caller.clusters)
+        query = str(request.query_params)
+        return call, PageRequest(name, request.path_params.get("name", ""), query, caller.role, caller.clusters)
 
     def _build_call_context(self, request: Request, session: WebSession) -> CallContext:
         caller = Principal(session.name, Role(session.role), session.clusters, session.epoch)

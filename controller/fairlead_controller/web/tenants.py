@@ -13,9 +13,10 @@ from fairlead_controller.tenants import usage_reports
 from fairlead_controller.web.charts import build_tenant_charts
 from fairlead_controller.web.html import load_macros
 from fairlead_controller.web.live_fragments import Fragments
-from fairlead_wire.display.tenants import RESOURCES, USAGE_COLUMNS, USAGE_LEGEND
+from fairlead_wire.display.tenants import RESOURCES, USAGE_COLUMNS, USAGE_LEGEND, list_namespace_rows
 from fairlead_wire.security.identity import Principal, TenantScope, parse_tenant_scope
 
+MAX_FIXES = 12
 _MACROS, _OVERVIEW = map(load_macros, ("tenants", "overview"))
 
 
@@ -36,6 +37,7 @@ async def render_tenants(
     usage = await core.store.read(partial(_read_usage, user=user, scope=scope, month=month))
     summary = tenant.applications
     cluster = clusters_pb2.Cluster(name=tenant.cluster, applications=summary)
+    is_member = user.tenant is not None
     unknown = [cluster] if summary.error else []
     charts = build_tenant_charts(tenant, usage.days, month) if usage else ()
     following = month.shift(1) if month < Month.containing(now) else None
@@ -43,9 +45,11 @@ async def render_tenants(
         "head": _MACROS.head(tenant),
         "sites": _OVERVIEW.sites([cluster], unknown, [(cluster, site) for site in summary.sites], now),
         "workloads": _OVERVIEW.workloads(
-            [cluster], unknown, [(cluster, item) for item in summary.unready_workloads], False
+            [cluster], unknown, [(cluster, item) for item in summary.unready_workloads], is_member
         ),
+        "fixes": _MACROS.fixes(tenant.fixes[:MAX_FIXES] if is_member else ()),
         "quota": _MACROS.quota(tenant),
+        "namespaces": _MACROS.namespaces(list_namespace_rows(tenant)),
         "usage": _MACROS.usage(str(scope), month, following, usage, charts, USAGE_COLUMNS, USAGE_LEGEND),
     }
 

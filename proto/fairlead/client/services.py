@@ -252,7 +252,7 @@ class EventService(Service[Way]):
     """Streams events until the caller cancels the call."""
     explain = Call("Explain", events_pb2.ExplainRequest, events_pb2.ExplainResponse)
     """Explains the state of a cluster, node or component, including what it is waiting for. Traces the causes back to
-    the user who requested the change."""
+    the user who requested the change. A tenant's member gets only the tenant's sites and workloads."""
 
 
 class FleetService(Service[Way]):

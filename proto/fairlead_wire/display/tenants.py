@@ -29,6 +29,7 @@ RESOURCES: Mapping[str, tuple[str, Callable[[float], str]]] = {
     "images": ("Images", _format_bytes),
 }
 """The title and the formatter of each resource, by its field in `Tenant`."""
+NAMESPACE_RESOURCES = ("cpu", "memory", "storage", "pods")
 USAGE_COLUMNS = {
     "cpu_requested_hours": ("CPU requested", "requested_covered_seconds"),
     "cpu_used_hours": ("CPU used", "used_covered_seconds"),
@@ -50,13 +51,13 @@ def get_amount(resource: pb.TenantResource, field: str) -> float | None:
     return float(getattr(resource, field)) if is_known else None
 
 
-def format_amount(tenant: pb.Tenant, resource: str, field: str) -> str:
+def format_amount(tenant: pb.Tenant | pb.NamespaceQuota, resource: str, field: str) -> str:
     """Format the amount "quota", "requested" or "used" of a resource in `RESOURCES`."""
     amount = get_amount(getattr(tenant, resource), field)
     return UNKNOWN if amount is None else RESOURCES[resource][1](amount)
 
 
-def format_share(tenant: pb.Tenant, resource: str) -> str:
+def format_share(tenant: pb.Tenant | pb.NamespaceQuota, resource: str) -> str:
     """Format the amount that counts against a quota, and the quota."""
     return f"{format_amount(tenant, resource, 'requested')} / {format_amount(tenant, resource, 'quota')}"
 
@@ -67,6 +68,12 @@ def list_quota_rows(tenant: pb.Tenant) -> list[tuple[str, ...]]:
         (title, *(format_amount(tenant, resource, field) for field in ("quota", "requested", "used")))
         for resource, (title, _) in RESOURCES.items()
     ]
+
+
+def list_namespace_rows(tenant: pb.Tenant) -> list[tuple[str, ...]]:
+    """Return each namespace with its use of `NAMESPACE_RESOURCES`. A single namespace would only repeat the total."""
+    quotas = tenant.namespace_quotas if len(tenant.namespace_quotas) > 1 else ()
+    return [(quota.name, *(format_share(quota, resource) for resource in NAMESPACE_RESOURCES)) for quota in quotas]
 
 
 def list_usage_cells(period: pb.UsagePeriod) -> list[str]:

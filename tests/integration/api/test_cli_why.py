@@ -111,7 +111,7 @@ def test_why_explains_a_change_waiting_for_an_unreachable_node(
 def test_why_reports_an_unknown_name_with_a_suggestion(beside: ThreadedServer, fairlead: Run, cluster: str) -> None:
     assert strip_times(fairlead("why", "lab-1", "flannel").out)[0] == "flannel on lab-1 is healthy."
     fairlead("why", "kublet").expect_error("'kublet'", "kubelet?")
-    fairlead("why", "shop-7d9f").expect_error("'shop-7d9f'", "`kubectl describe pod`")
+    fairlead("why", "shop-7d9f").expect_error("'shop-7d9f'", "`fairlead why lab`")  # The agent reports no sites.
 
 
 def test_why_prints_json_for_viewers(beside: ThreadedServer, fairlead: Run, cluster: str) -> None:

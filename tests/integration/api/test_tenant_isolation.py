@@ -1,6 +1,6 @@
 """Every RPC as each tenant role, with requests for the member's tenant, for a neighbor and for nothing.
 
-test_tenant_usage.py does the same for the dashboard's routes.
+test_tenant_usage.py does the same for the dashboard's routes, and test_tenant_applications.py for their contents.
 """
 
 import re
@@ -24,8 +24,15 @@ METHODS = sorted(method for method, rule in RULES.items() if ".api.v1." in metho
 SECRETS = re.compile(rb"shop-bank|ledger|vault|banker|3{12}")
 """The neighbor's name, and its volume, image, member and backup."""
 FOREIGN_IMAGE = "lab.fairlead.internal/shop-bank/vault:1"
-OWN = {"claim": "shop/data", "claims": "shop/data", "tenant": "shop", "reference": "lab.fairlead.internal/shop/web:1"}
+OWN = {
+    "names": "shop/web",
+    "claim": "shop/data",
+    "claims": "shop/data",
+    "tenant": "shop",
+    "reference": "lab.fairlead.internal/shop/web:1",
+}
 FOREIGN = {
+    "names": "shop-bank/ledger",
     "claim": "shop-bank/ledger",
     "claims": "shop-bank/ledger",
     "tenant": "shop-bank",

@@ -6,97 +6,30 @@ import asyncio
 import csv
 import json
 import re
-from contextlib import AsyncExitStack, closing, contextmanager
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
-from http.client import HTTPConnection
 
 import pytest
 import typer
 
 from fairlead.api.v1 import tenants_pb2
 from fairlead_cli.commands import status
-from fairlead_cli.local_state import contexts
 from fairlead_cli.render.tenants import format_usage_csv, list_usage_records
 from fairlead_controller.api import member_limits
 from fairlead_controller.api.services.sso import DASHBOARD_CALLBACK_PATH
-from fairlead_controller.model.tenant_usage import DAY_SECONDS, Month
 from fairlead_controller.model.user import SessionKind
-from fairlead_controller.process.features import build_usage_recorder
-from fairlead_controller.web.pages import MEMBER_PAGE, Pages
+from fairlead_controller.web.pages import Pages
 from fairlead_controller.web.routes import Routes
 from fairlead_controller.web.sign_in import SessionAuthenticator
 from fairlead_controller.web.sso import START_PATH
-from fairlead_testing.applications.agent import run_application_agent
-from fairlead_testing.applications.api import FakeKubernetes
-from fairlead_testing.applications.objects import HOST, build_ingress, build_node, build_site, build_workload
+from fairlead_testing.applications.objects import HOST, build_ingress, build_node, build_workload
 from fairlead_testing.applications.pods import build_pod, build_unscheduled_pod, crashing, mark_unready
 from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
-from fairlead_testing.controller.cluster_client import SPEC
+from fairlead_testing.controller.tenant_lab import NEIGHBOR, SHOP, Browser, Lab
 from fairlead_wire.security.identity import TENANT_ROLES, Role
 
-SHOP = "    shop: {cpu: 4, domains: [example.com], namespaces: {staging: {}}}\n"
-NEIGHBOR = "    shop-rival: {}\n"
 FOREIGN_TEXTS = re.compile("rival|lab-1|17")
-
-
-def build_quota(namespace, cpu, name="tenant"):
-    used = {"requests.cpu": cpu, "limits.memory": "1Gi", "requests.storage": "5Gi", "pods": "2"}
-    return {"metadata": {"name": name, "namespace": namespace}, "status": {"used": used}}
-
-
-def build_metrics(namespace, cpu):
-    return {
-        "metadata": {"name": "web", "namespace": namespace},
-        "containers": [{"usage": {"cpu": cpu, "memory": "256Mi"}}] * 2,
-    }
-
-
-class Lab:
-    """The cluster "lab" with two tenants, and the context "member" for the tenant "shop"."""
-
-    def __init__(self, beside, fairlead, path):
-        self.beside = beside
-        self.fairlead = fairlead
-        self.path = path
-        self.kubernetes = FakeKubernetes(build_site())
-        self.agent = beside.do(beside.keep(run_application_agent(beside.server, "lab-1", self.kubernetes)))
-        self.apply(SHOP + NEIGHBOR)
-        quotas = (("shop", "1"), ("shop-staging", "500m"), ("shop-rival", "2"), ("shop", "9", "other"))
-        self.agent.objects["resourcequotas"] = [build_quota(*quota) for quota in quotas]
-        self.agent.objects["podmetrics"] = [build_metrics("shop", "250000000n"), build_metrics("shop-rival", "1")]
-        self.add_context("member", Role.TENANT_READ_ONLY, "lab/shop")
-        self.month = Month.containing(beside.server.clock.now())
-        self.start = self.month.days[1] * DAY_SECONDS - 1800
-
-    def apply(self, tenants):
-        self.path.write_text(f"{SPEC}  tenants:\n{tenants}")
-        result = self.fairlead("apply", "-f", str(self.path), "-y")
-        assert result.code == 0, result
-
-    def add_context(self, name, role, scope):
-        user = self.beside.server.authority.issue_user(name, role, clusters=(scope,))
-        contexts.save(replace(contexts.find("test"), name=name, certificate=user.chain.decode(), key=user.key.decode()))
-
-    def sample(self, *minutes):
-        """Run the recorder at these minutes after `start`, which is half an hour before a midnight."""
-        deps = self.beside.server.deps
-        for minute in minutes:
-            clock = replace(deps.clock, now=lambda minute=minute: self.start + minute * 60.0)
-            self.beside.do(build_usage_recorder(replace(deps, clock=clock)).record_usage())
-
-    def deploy(self, *changes):
-        self.kubernetes.objects = build_site(*changes)
-        [cluster] = self.beside.store(lambda stored: stored.clusters.all())
-        self.beside.do(self.beside.server.deps.applications.refresh(cluster))
-
-    def run(self, command, context="test"):
-        return self.fairlead("--context", context, *command.split())
-
-    def read(self, command, context="test"):
-        result = self.run(f"{command} -o json", context)
-        assert result.code == 0, result
-        return json.loads(result.out)
 
 
 @pytest.fixture
@@ -248,42 +181,6 @@ def test_no_cell_of_the_csv_is_a_formula():
     assert (row["tenant"], row["cluster"]) == ("'=1+1", "'@a")
 
 
-class Browser:
-    """An HTTP client that has signed in with a link, and follows no redirect."""
-
-    def __init__(self, link):
-        site, _, code = link.partition("/login#")
-        self._address = site.removeprefix("http://")
-        self._headers = {"Sec-Fetch-Site": "same-origin"}
-        with self._request("POST", "/login", f"code={code}") as response:
-            self._headers["Cookie"] = response.headers["Set-Cookie"].partition(";")[0]
-
-    @contextmanager
-    def _request(self, method, path, body=None):
-        with closing(HTTPConnection(self._address, timeout=40)) as connection:
-            connection.request(method, path, body, self._headers)
-            yield connection.getresponse()
-
-    def get(self, path):
-        return self.send("GET", path)
-
-    def open_stream(self, path):
-        return self._request("GET", f"/live/0{path}")
-
-    def send(self, method, path):
-        """Return the status, and the target of a redirect or else the page."""
-        with self._request(method, path) as response:
-            return response.status, response.headers["Location"] or response.read().decode()
-
-    def read_stream(self, path):
-        """Return a page's live stream up to its first update, or to its end."""
-        text = ""
-        with self.open_stream(path) as response:
-            while not ("</section>" in text and text.endswith("\n\n")) and (line := response.readline()):
-                text += line.decode()
-        return text
-
-
 def list_requests(deps):
     """Return the method and a path for every route of the dashboard. The last request signs out."""
     authenticator = SessionAuthenticator(deps, SessionKind.BROWSER)
@@ -296,18 +193,20 @@ def list_requests(deps):
 
 
 @pytest.mark.parametrize("role", TENANT_ROLES)
-async def test_no_dashboard_route_shows_a_member_more_than_the_tenants_own_page(lab, role):
+async def test_no_dashboard_route_shows_a_member_more_than_the_tenants_own_pages(lab, role):
     await asyncio.to_thread(lab.sample, 0, 1)
     await asyncio.to_thread(lab.deploy, build_ingress("shop-rival/web", "rival.example.org"))
     lab.add_context("colleague", role, "lab/shop")
-    expected_statuses = {"/": 303, "/tenants": 200, "/login": 200, "/metrics": 401, "/static/live.js": 200}
+    expected_statuses = {"/": 303, "/login": 200, "/metrics": 401, "/static/live.js": 200}
+    own_pages = ("/tenants", "/clusters/lab/pods", "/events", "/logs")
+    expected_statuses |= dict.fromkeys(own_pages, 200)
     expected_statuses |= {START_PATH: 404, DASHBOARD_CALLBACK_PATH: 404}  # A tunnel has no single sign-on.
     async with run_web_command("test") as admin_link, run_web_command("colleague") as member_link:
         admin, member = Browser(admin_link), Browser(member_link)
         assert "shop-rival" in admin.get("/tenants")[1]
         assert member.get("/") == (303, "/tenants")
         _, page = member.get("/tenants")
-        assert re.findall('href="([^"]*)"', re.search("<nav.*</nav>", page, re.DOTALL)[0]) == ["/tenants"]
+        assert re.findall('href="([^"]*)"', re.search("<nav.*</nav>", page, re.DOTALL)[0]) == [*own_pages[:3]]
         assert HOST in page
 
         for method, path in list_requests(lab.beside.server.deps):
@@ -317,8 +216,8 @@ async def test_no_dashboard_route_shows_a_member_more_than_the_tenants_own_page(
                     assert status == (303 if path == "/logout" else 403), path
                 elif path.startswith("/live/"):
                     text = member.read_stream(path.removeprefix("/live/0") + query)
-                    is_own = path == f"/live/0/{MEMBER_PAGE}"
-                    assert ("event: over" in text, "<" in text, HOST in text) == (not is_own, is_own, is_own), path
+                    is_own = path.removeprefix("/live/0") in own_pages
+                    assert ("event: over" in text, "<" in text) == (not is_own, is_own), path
                 else:
                     admin.get(path + query)  # fills the page's cache
                     status, text = member.get(path + query)

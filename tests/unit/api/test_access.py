@@ -94,7 +94,7 @@ OPERATOR_READS = {*PLANNER_READS, "CheckNodes", "PreviewDrain"}
 # Uploaded blobs are not visible until PutFleetImage, which records an event.
 UPLOAD_METHODS = {"FindMissingBlobs", "UploadBlob", "VerifyFleetImage"}
 SELF_SERVICE_METHODS = {"RenewCertificate", "CreateWebSession", "RevokeWebSession", "OpenWebRelay", "IssueCredential"}
-MEMBER_METHODS = SELF_SERVICE_METHODS | {"GetCaBundle", "ReissueCertificate", "GetWeb", "ListWebSessions"}
+MEMBER_METHODS = SELF_SERVICE_METHODS | {"GetCaBundle", "ReissueCertificate", "GetWeb", "ListWebSessions", "Explain"}
 MEMBER_METHODS |= {"ListTenants", "GetTenantUsage", "ListVolumes", "WatchVolumeOperations", "ListFleetImages"}
 DEVELOPER_METHODS = MEMBER_METHODS | {"BackUpVolumes", "RestoreVolume", "ConfirmVolume", "UndoVolume"}
 DEVELOPER_METHODS |= {"FindMissingBlobs", "UploadBlob", "PutFleetImage", "VerifyFleetImage", "DeleteFleetImage"}

@@ -35,7 +35,7 @@ class ApplicationSearch:
 
 async def search_applications(deps: ApiDependencies, clusters: Sequence[Cluster], name: str) -> ApplicationSearch:
     """Explain the sites or workloads with this name. A hostname can also be given as a URL."""
-    focus = _normalize_name(name)
+    focus = normalize_name(name)
 
     async def read_report(cluster: Cluster) -> ApplicationReport | str:
         try:
@@ -74,7 +74,8 @@ async def refresh_quickly(deps: ApiDependencies, clusters: Sequence[Cluster]) ->
             await asyncio.gather(*map(deps.applications.try_refresh, answering))
 
 
-def _normalize_name(name: str) -> str:
+def normalize_name(name: str) -> str:
+    """Return the hostname of a URL, or the name of a workload, in lowercase ASCII."""
     name = name[:MAX_NAME_LENGTH].strip().lower()
     if match := _URL.fullmatch(name):
         name = (match[1] or match[2] or "").removesuffix(".")

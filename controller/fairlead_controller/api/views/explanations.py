@@ -238,6 +238,9 @@ def _build_unknown_name_error(name: str, fleet: _VisibleFleet, search: Applicati
     for cluster, error in list(search.errors.items())[:1]:
         message = f"No node, component, cluster or release named {name!r} was found."
         message += f" The sites and workloads of cluster {cluster} are unknown. {error}"
+        hint = f"Run `fairlead why {cluster}` to find out why the cluster cannot be read."
+        if similar:
+            return Missing(message, f"Did you mean {similar[0]}? {hint}")
     return Missing(message, f"Did you mean {similar[0]}?" if similar else hint)
 
 

@@ -111,6 +111,7 @@ def build_samples(
             pod_count if is_complete else None,
             _sum_amounts(pods_by_tenant[name]) if has_metrics and name not in unmeasured_tenants else None,
             _sum_sizes(sizes[name], requested),
+            {quota.namespace: (quota.amounts, quota.pods) for quota in own_quotas},
         )
     return samples
 

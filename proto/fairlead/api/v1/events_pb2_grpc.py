@@ -72,7 +72,7 @@ class EventServiceServicer:
 
     def Explain(self, request, context):
         """Explains the state of a cluster, node or component, including what it is waiting for. Traces the causes back to the
-        user who requested the change.
+        user who requested the change. A tenant's member gets only the tenant's sites and workloads.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -39,7 +39,7 @@ class EventServiceStub:
     """Streams events until the caller cancels the call."""
     Explain: _grpc.UnaryUnaryMultiCallable[_events_pb2.ExplainRequest, _events_pb2.ExplainResponse]
     """Explains the state of a cluster, node or component, including what it is waiting for. Traces the causes back to the
-    user who requested the change.
+    user who requested the change. A tenant's member gets only the tenant's sites and workloads.
     """
 
 @_typing.type_check_only
@@ -53,7 +53,7 @@ class EventServiceAsyncStub(EventServiceStub):
     """Streams events until the caller cancels the call."""
     Explain: _aio.UnaryUnaryMultiCallable[_events_pb2.ExplainRequest, _events_pb2.ExplainResponse]  # type: ignore[assignment]
     """Explains the state of a cluster, node or component, including what it is waiting for. Traces the causes back to the
-    user who requested the change.
+    user who requested the change. A tenant's member gets only the tenant's sites and workloads.
     """
 
 class EventServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -82,7 +82,7 @@ class EventServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_events_pb2.ExplainResponse, _abc.Awaitable[_events_pb2.ExplainResponse]]:
         """Explains the state of a cluster, node or component, including what it is waiting for. Traces the causes back to the
-        user who requested the change.
+        user who requested the change. A tenant's member gets only the tenant's sites and workloads.
         """
 
 def add_EventServiceServicer_to_server(servicer: EventServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

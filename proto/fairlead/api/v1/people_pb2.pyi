@@ -59,7 +59,7 @@ class Person(_message.Message):
 
     @_builtins.property
     def last_seen_time(self) -> _timestamp_pb2.Timestamp:
-        """The time of the user's latest call, accurate to 1 hour. Unset if the user has never made a call."""
+        """The time of the user's latest call, accurate to 1 minute. Unset if the user has never made a call."""
 
     @_builtins.property
     def expire_time(self) -> _timestamp_pb2.Timestamp:

@@ -26,7 +26,7 @@ from fairlead.api.v1 import applications_pb2 as fairlead_dot_api_dot_v1_dot_appl
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x66\x61irlead/api/v1/tenants.proto\x12\x0f\x66\x61irlead.api.v1\x1a\"fairlead/api/v1/applications.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"a\n\x0eTenantResource\x12\r\n\x05quota\x18\x01 \x01(\x01\x12\x16\n\trequested\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x11\n\x04used\x18\x03 \x01(\x01H\x01\x88\x01\x01\x42\x0c\n\n_requestedB\x07\n\x05_used\"\x8e\x03\n\x06Tenant\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x0f\n\x07\x64omains\x18\x04 \x03(\t\x12\x14\n\x0cimage_prefix\x18\x05 \x01(\t\x12,\n\x03\x63pu\x18\x06 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12/\n\x06memory\x18\x07 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12\x30\n\x07storage\x18\x08 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12-\n\x04pods\x18\t \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12/\n\x06images\x18\n \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12\x39\n\x0c\x61pplications\x18\x0b \x01(\x0b\x32#.fairlead.api.v1.ApplicationSummary\"j\n\x12ListTenantsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x1c\n\x14include_applications\x18\x02 \x01(\x08\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"X\n\x13ListTenantsResponse\x12(\n\x07tenants\x18\x01 \x03(\x0b\x32\x17.fairlead.api.v1.Tenant\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xf4\x02\n\x0bUsagePeriod\x12.\n\nstart_time\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0eperiod_seconds\x18\x02 \x01(\x01\x12!\n\x19requested_covered_seconds\x18\x03 \x01(\x01\x12\x1c\n\x14used_covered_seconds\x18\x04 \x01(\x01\x12\x1f\n\x17storage_covered_seconds\x18\x05 \x01(\x01\x12\x1b\n\x13\x63pu_requested_hours\x18\x06 \x01(\x01\x12\x16\n\x0e\x63pu_used_hours\x18\x07 \x01(\x01\x12\"\n\x1amemory_requested_gib_hours\x18\x08 \x01(\x01\x12\x1d\n\x15memory_used_gib_hours\x18\t \x01(\x01\x12#\n\x1bstorage_requested_gib_hours\x18\n \x01(\x01\x12\x1e\n\x16storage_used_gib_hours\x18\x0b \x01(\x01\"\x98\x01\n\x0bTenantUsage\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12+\n\x05total\x18\x04 \x01(\x0b\x32\x1c.fairlead.api.v1.UsagePeriod\x12*\n\x04\x64\x61ys\x18\x05 \x03(\x0b\x32\x1c.fairlead.api.v1.UsagePeriod\"\x84\x01\n\x15GetTenantUsageRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0e\n\x06tenant\x18\x02 \x01(\t\x12\r\n\x05month\x18\x03 \x01(\t\x12\x14\n\x0cinclude_days\x18\x04 \x01(\x08\x12\x11\n\tpage_size\x18\x05 \x01(\x05\x12\x12\n\npage_token\x18\x06 \x01(\t\"n\n\x16GetTenantUsageResponse\x12\r\n\x05month\x18\x01 \x01(\t\x12,\n\x06usages\x18\x02 \x03(\x0b\x32\x1c.fairlead.api.v1.TenantUsage\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t2\xcc\x01\n\rTenantService\x12X\n\x0bListTenants\x12#.fairlead.api.v1.ListTenantsRequest\x1a$.fairlead.api.v1.ListTenantsResponse\x12\x61\n\x0eGetTenantUsage\x12&.fairlead.api.v1.GetTenantUsageRequest\x1a\'.fairlead.api.v1.GetTenantUsageResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x66\x61irlead/api/v1/tenants.proto\x12\x0f\x66\x61irlead.api.v1\x1a\"fairlead/api/v1/applications.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"a\n\x0eTenantResource\x12\r\n\x05quota\x18\x01 \x01(\x01\x12\x16\n\trequested\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x11\n\x04used\x18\x03 \x01(\x01H\x01\x88\x01\x01\x42\x0c\n\n_requestedB\x07\n\x05_used\"\xde\x01\n\x0eNamespaceQuota\x12\x0c\n\x04name\x18\x01 \x01(\t\x12,\n\x03\x63pu\x18\x02 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12/\n\x06memory\x18\x03 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12\x30\n\x07storage\x18\x04 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12-\n\x04pods\x18\x05 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\"E\n\x0cSuggestedFix\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x63ode\x18\x03 \x01(\t\x12\x0b\n\x03\x66ix\x18\x04 \x01(\t\"\xf7\x03\n\x06Tenant\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x0f\n\x07\x64omains\x18\x04 \x03(\t\x12\x14\n\x0cimage_prefix\x18\x05 \x01(\t\x12,\n\x03\x63pu\x18\x06 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12/\n\x06memory\x18\x07 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12\x30\n\x07storage\x18\x08 \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12-\n\x04pods\x18\t \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12/\n\x06images\x18\n \x01(\x0b\x32\x1f.fairlead.api.v1.TenantResource\x12\x39\n\x0c\x61pplications\x18\x0b \x01(\x0b\x32#.fairlead.api.v1.ApplicationSummary\x12\x39\n\x10namespace_quotas\x18\x0c \x03(\x0b\x32\x1f.fairlead.api.v1.NamespaceQuota\x12,\n\x05\x66ixes\x18\r \x03(\x0b\x32\x1d.fairlead.api.v1.SuggestedFix\"j\n\x12ListTenantsRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x1c\n\x14include_applications\x18\x02 \x01(\x08\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"t\n\x13ListTenantsResponse\x12(\n\x07tenants\x18\x01 \x03(\x0b\x32\x17.fairlead.api.v1.Tenant\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x1a\n\x12\x63ontroller_version\x18\x03 \x01(\t\"\xf4\x02\n\x0bUsagePeriod\x12.\n\nstart_time\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x16\n\x0eperiod_seconds\x18\x02 \x01(\x01\x12!\n\x19requested_covered_seconds\x18\x03 \x01(\x01\x12\x1c\n\x14used_covered_seconds\x18\x04 \x01(\x01\x12\x1f\n\x17storage_covered_seconds\x18\x05 \x01(\x01\x12\x1b\n\x13\x63pu_requested_hours\x18\x06 \x01(\x01\x12\x16\n\x0e\x63pu_used_hours\x18\x07 \x01(\x01\x12\"\n\x1amemory_requested_gib_hours\x18\x08 \x01(\x01\x12\x1d\n\x15memory_used_gib_hours\x18\t \x01(\x01\x12#\n\x1bstorage_requested_gib_hours\x18\n \x01(\x01\x12\x1e\n\x16storage_used_gib_hours\x18\x0b \x01(\x01\"\x98\x01\n\x0bTenantUsage\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12+\n\x05total\x18\x04 \x01(\x0b\x32\x1c.fairlead.api.v1.UsagePeriod\x12*\n\x04\x64\x61ys\x18\x05 \x03(\x0b\x32\x1c.fairlead.api.v1.UsagePeriod\"\x84\x01\n\x15GetTenantUsageRequest\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0e\n\x06tenant\x18\x02 \x01(\t\x12\r\n\x05month\x18\x03 \x01(\t\x12\x14\n\x0cinclude_days\x18\x04 \x01(\x08\x12\x11\n\tpage_size\x18\x05 \x01(\x05\x12\x12\n\npage_token\x18\x06 \x01(\t\"n\n\x16GetTenantUsageResponse\x12\r\n\x05month\x18\x01 \x01(\t\x12,\n\x06usages\x18\x02 \x03(\x0b\x32\x1c.fairlead.api.v1.TenantUsage\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t2\xcc\x01\n\rTenantService\x12X\n\x0bListTenants\x12#.fairlead.api.v1.ListTenantsRequest\x1a$.fairlead.api.v1.ListTenantsResponse\x12\x61\n\x0eGetTenantUsage\x12&.fairlead.api.v1.GetTenantUsageRequest\x1a\'.fairlead.api.v1.GetTenantUsageResponseB\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,20 +36,24 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
   _globals['_TENANTRESOURCE']._serialized_start=119
   _globals['_TENANTRESOURCE']._serialized_end=216
-  _globals['_TENANT']._serialized_start=219
-  _globals['_TENANT']._serialized_end=617
-  _globals['_LISTTENANTSREQUEST']._serialized_start=619
-  _globals['_LISTTENANTSREQUEST']._serialized_end=725
-  _globals['_LISTTENANTSRESPONSE']._serialized_start=727
-  _globals['_LISTTENANTSRESPONSE']._serialized_end=815
-  _globals['_USAGEPERIOD']._serialized_start=818
-  _globals['_USAGEPERIOD']._serialized_end=1190
-  _globals['_TENANTUSAGE']._serialized_start=1193
-  _globals['_TENANTUSAGE']._serialized_end=1345
-  _globals['_GETTENANTUSAGEREQUEST']._serialized_start=1348
-  _globals['_GETTENANTUSAGEREQUEST']._serialized_end=1480
-  _globals['_GETTENANTUSAGERESPONSE']._serialized_start=1482
-  _globals['_GETTENANTUSAGERESPONSE']._serialized_end=1592
-  _globals['_TENANTSERVICE']._serialized_start=1595
-  _globals['_TENANTSERVICE']._serialized_end=1799
+  _globals['_NAMESPACEQUOTA']._serialized_start=219
+  _globals['_NAMESPACEQUOTA']._serialized_end=441
+  _globals['_SUGGESTEDFIX']._serialized_start=443
+  _globals['_SUGGESTEDFIX']._serialized_end=512
+  _globals['_TENANT']._serialized_start=515
+  _globals['_TENANT']._serialized_end=1018
+  _globals['_LISTTENANTSREQUEST']._serialized_start=1020
+  _globals['_LISTTENANTSREQUEST']._serialized_end=1126
+  _globals['_LISTTENANTSRESPONSE']._serialized_start=1128
+  _globals['_LISTTENANTSRESPONSE']._serialized_end=1244
+  _globals['_USAGEPERIOD']._serialized_start=1247
+  _globals['_USAGEPERIOD']._serialized_end=1619
+  _globals['_TENANTUSAGE']._serialized_start=1622
+  _globals['_TENANTUSAGE']._serialized_end=1774
+  _globals['_GETTENANTUSAGEREQUEST']._serialized_start=1777
+  _globals['_GETTENANTUSAGEREQUEST']._serialized_end=1909
+  _globals['_GETTENANTUSAGERESPONSE']._serialized_start=1911
+  _globals['_GETTENANTUSAGERESPONSE']._serialized_end=2021
+  _globals['_TENANTSERVICE']._serialized_start=2024
+  _globals['_TENANTSERVICE']._serialized_end=2228
 # @@protoc_insertion_point(module_scope)

@@ -22,7 +22,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class TenantResource(_message.Message):
-    """One resource of a tenant, summed over its namespaces. A running cluster is sampled every minute."""
+    """One resource of a namespace, or the sum over a tenant's namespaces. A running cluster is sampled every minute."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -58,6 +58,86 @@ class TenantResource(_message.Message):
 Global___TenantResource: _TypeAlias = TenantResource  # noqa: Y015
 
 @_typing.final
+class NamespaceQuota(_message.Message):
+    """The part of a tenant's quota that one namespace enforces. `used` is set only for pods."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    CPU_FIELD_NUMBER: _builtins.int
+    MEMORY_FIELD_NUMBER: _builtins.int
+    STORAGE_FIELD_NUMBER: _builtins.int
+    PODS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name of the namespace."""
+    @_builtins.property
+    def cpu(self) -> Global___TenantResource:
+        """CPU, in cores."""
+
+    @_builtins.property
+    def memory(self) -> Global___TenantResource:
+        """Memory, in bytes."""
+
+    @_builtins.property
+    def storage(self) -> Global___TenantResource:
+        """Persistent storage, in bytes."""
+
+    @_builtins.property
+    def pods(self) -> Global___TenantResource:
+        """The number of pods."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        cpu: Global___TenantResource | None = ...,
+        memory: Global___TenantResource | None = ...,
+        storage: Global___TenantResource | None = ...,
+        pods: Global___TenantResource | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cpu", b"cpu", "memory", b"memory", "pods", b"pods", "storage", b"storage"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu", b"cpu", "memory", b"memory", "name", b"name", "pods", b"pods", "storage", b"storage"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NamespaceQuota: _TypeAlias = NamespaceQuota  # noqa: Y015
+
+@_typing.final
+class SuggestedFix(_message.Message):
+    """The next step for a member whose site or workload has a problem."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    CODE_FIELD_NUMBER: _builtins.int
+    FIX_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """`Site`, or the kind of the workload."""
+    name: _builtins.str
+    """The hostname, or the workload as `NAMESPACE/NAME`."""
+    code: _builtins.str
+    """The kind of cause, such as `crash-loop`."""
+    fix: _builtins.str
+    """The fix. If a member cannot resolve the problem, the fix is to contact a fleet admin."""
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+        code: _builtins.str = ...,
+        fix: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "fix", b"fix", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SuggestedFix: _TypeAlias = SuggestedFix  # noqa: Y015
+
+@_typing.final
 class Tenant(_message.Message):
     """A tenant in a cluster's spec."""
 
@@ -74,6 +154,8 @@ class Tenant(_message.Message):
     PODS_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     APPLICATIONS_FIELD_NUMBER: _builtins.int
+    NAMESPACE_QUOTAS_FIELD_NUMBER: _builtins.int
+    FIXES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the tenant."""
     cluster: _builtins.str
@@ -112,6 +194,14 @@ class Tenant(_message.Message):
     def applications(self) -> _applications_pb2.ApplicationSummary:
         """The sites and workloads of its namespaces. Set only if the request has `include_applications`."""
 
+    @_builtins.property
+    def namespace_quotas(self) -> _containers.RepeatedCompositeFieldContainer[Global___NamespaceQuota]:
+        """The quota of each namespace. A pod is rejected if its namespace is full, even if the total has room."""
+
+    @_builtins.property
+    def fixes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SuggestedFix]:
+        """The fixes for the problems in `applications`. A workload that causes a site's problem has no separate entry."""
+
     def __init__(
         self,
         *,
@@ -126,10 +216,12 @@ class Tenant(_message.Message):
         pods: Global___TenantResource | None = ...,
         images: Global___TenantResource | None = ...,
         applications: _applications_pb2.ApplicationSummary | None = ...,
+        namespace_quotas: _abc.Iterable[Global___NamespaceQuota] | None = ...,
+        fixes: _abc.Iterable[Global___SuggestedFix] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["applications", b"applications", "cpu", b"cpu", "images", b"images", "memory", b"memory", "pods", b"pods", "storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applications", b"applications", "cluster", b"cluster", "cpu", b"cpu", "domains", b"domains", "image_prefix", b"image_prefix", "images", b"images", "memory", b"memory", "name", b"name", "namespaces", b"namespaces", "pods", b"pods", "storage", b"storage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applications", b"applications", "cluster", b"cluster", "cpu", b"cpu", "domains", b"domains", "fixes", b"fixes", "image_prefix", b"image_prefix", "images", b"images", "memory", b"memory", "name", b"name", "namespace_quotas", b"namespace_quotas", "namespaces", b"namespaces", "pods", b"pods", "storage", b"storage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -177,8 +269,11 @@ class ListTenantsResponse(_message.Message):
 
     TENANTS_FIELD_NUMBER: _builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    CONTROLLER_VERSION_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
     """The token to send as `page_token` to get the next page. Empty on the last page."""
+    controller_version: _builtins.str
+    """The controller's version, for members, who cannot call `GetFleet`. Empty up to version 0.5.0."""
     @_builtins.property
     def tenants(self) -> _containers.RepeatedCompositeFieldContainer[Global___Tenant]:
         """The tenants, sorted by cluster and name."""
@@ -188,10 +283,11 @@ class ListTenantsResponse(_message.Message):
         *,
         tenants: _abc.Iterable[Global___Tenant] | None = ...,
         next_page_token: _builtins.str = ...,
+        controller_version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_page_token", b"next_page_token", "tenants", b"tenants"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["controller_version", b"controller_version", "next_page_token", b"next_page_token", "tenants", b"tenants"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
