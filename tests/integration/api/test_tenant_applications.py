@@ -126,7 +126,7 @@ def test_why_has_one_error_for_every_name_outside_the_tenant(lab):
     results = {(result.code, result.out, result.err) for name in names if (result := lab.run(f"why {name}", "member"))}
 
     [(code, _, error)] = results
-    assert code == 1
+    assert (code, lab.run(f"why {HOST}", "member").code) == (1, 0)
     assert not FOREIGN_TEXTS.search(error)
 
 
