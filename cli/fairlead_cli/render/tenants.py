@@ -79,7 +79,9 @@ def _format_problems(tenant: pb.Tenant) -> Iterator[str]:
     summary = tenant.applications
     fixes = {(item.kind, item.name): item.fix for item in tenant.fixes}
     problems = [(SITE, site.hostname, site.problem) for site in summary.sites]
-    problems += ((item.kind, item.name, item.problem) for item in summary.unready_workloads)
+    problems += (
+        (item.kind, item.name, item.problem) for item in (*summary.unready_workloads, *summary.failed_cron_jobs)
+    )
     for kind, name, problem in problems:
         if problem:
             yield f"{name}: {problem}" if kind == SITE else f"{kind} {name}: {problem}"

@@ -27,7 +27,7 @@ def require_tenant_report(status: ApplicationStatus, name: str) -> TenantReport:
 
 
 def list_problems(report: TenantReport) -> list[AppReport]:
-    """Return the sites that have a diagnosis, and then the unready workloads that are not the cause of one."""
+    """Return the sites that have a diagnosis, the unready workloads that cause none, and the failed CronJobs."""
     sites = [site for site in report.sites if site.diagnosis.code]
     explained = {site.diagnosis.workload for site in sites}
-    return [*sites, *(item for item in report.workloads if item.title not in explained)]
+    return [*sites, *(item for item in report.workloads if item.title not in explained), *report.failed_cron_jobs]

@@ -82,7 +82,7 @@ class MemberExplainService:
         sites = {site.name: site for site in report.sites}
         if site := next(filter(None, map(sites.get, list_covering_names(name))), None):
             return [explain_application(scope.cluster, site)]
-        if unready := [item for item in report.workloads if _has_name(item, name)]:
+        if unready := [item for item in (*report.workloads, *report.failed_cron_jobs) if _has_name(item, name)]:
             return [explain_application(scope.cluster, item) for item in unready]
         # The report omits the workloads that are ready.
         workloads = (await self._objects.list_workloads(scope)).items

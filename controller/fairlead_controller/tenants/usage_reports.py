@@ -140,7 +140,7 @@ def _add_applications(tenant: pb.Tenant, status: ApplicationStatus) -> None:
     except Unreachable as error:
         tenant.applications.error = f"{error.message} {error.next_step}"
         return
-    tenant.applications.CopyFrom(build_summary_message(report))
+    tenant.applications.CopyFrom(build_summary_message(report, status.outdated_report_at))
     for item in list_problems(report):
         if item.diagnosis.fix:
             tenant.fixes.add(kind=item.kind, name=item.name, code=item.diagnosis.code, fix=item.diagnosis.fix)

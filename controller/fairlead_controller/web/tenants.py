@@ -45,7 +45,10 @@ async def render_tenants(
         "head": _MACROS.head(tenant),
         "sites": _OVERVIEW.sites([cluster], unknown, [(cluster, site) for site in summary.sites], now),
         "workloads": _OVERVIEW.workloads(
-            [cluster], unknown, [(cluster, item) for item in summary.unready_workloads], is_member
+            [cluster],
+            unknown,
+            [(cluster, item) for item in (*summary.unready_workloads, *summary.failed_cron_jobs)],
+            is_member,
         ),
         "fixes": _MACROS.fixes(tenant.fixes[:MAX_FIXES] if is_member else ()),
         "quota": _MACROS.quota(tenant),

@@ -16,7 +16,7 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.tenants import explain_service, live_objects
 from fairlead_controller.web import member_pages
 from fairlead_testing.applications.objects import HOST, build_ingress, build_node, build_workload
-from fairlead_testing.applications.pods import build_pod, crashing, mark_unready
+from fairlead_testing.applications.pods import build_object, build_pod, crashing, mark_unready
 from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
 from fairlead_testing.controller.tenant_lab import NEIGHBOR, SHOP, Browser, Lab
 from fairlead_testing.controller.tenant_world import FLEET_DETAILS, TenantWorld
@@ -108,6 +108,18 @@ def test_why_explains_a_members_site_and_workload_with_the_fix(lab):
         assert (workload["code"], workload["cure"]) == ("workload-not-ready", problem["cure"])
     assert not FOREIGN_TEXTS.search(json.dumps([problem, workload]))
     assert lab.run("status", "member").out.count(problem["cure"]) == 1
+
+
+def test_a_member_gets_the_fix_for_only_the_tenants_failed_cron_job(lab):
+    dump = {"status": {"lastScheduleTime": "2020-01-01T00:00:00Z"}, "spec": {"schedule": "@daily"}}
+    lab.deploy(build_object("CronJob", "shop/dump", **dump), build_object("CronJob", "shop-rival/dump", **dump))
+
+    [problem] = lab.read("why", "member")
+
+    assert get_cause(problem) == "job-failed"
+    assert lab.read("why dump", "member") == [problem]
+    assert "`kubectl -n shop " in problem["cure"]
+    assert problem["cure"] in lab.run("status", "member").out
 
 
 def test_why_shows_a_member_a_repair_at_once(lab):
