@@ -142,9 +142,15 @@ class AppReport:
     colocated_workload: str = ""
 
     @property
+    def awaits_first_pod(self) -> bool:
+        """Whether no pod is ready, although the start has not taken unusually long."""
+        return self.state is AppState.STARTING and not self.ready_pods
+
+    @property
     def has_server_errors(self) -> bool:
-        """Whether a site keeps returning 5xx responses, and is neither down nor stopped. `state` ignores responses."""
-        return self.traffic.failing_since > 0 and self.state not in (AppState.DOWN, AppState.STOPPED)
+        """Whether a site keeps returning 5xx responses although it has a ready pod. `state` ignores responses."""
+        is_unserved = self.state in (AppState.DOWN, AppState.STOPPED) or self.awaits_first_pod
+        return self.traffic.failing_since > 0 and not is_unserved
 
     @property
     def title(self) -> str:

@@ -47,6 +47,9 @@ CASES = {
     "a few requests fail": (False, [(1000, 50)] * 20),
     "a rare visitor gets an error": (False, ([(1, 1)] + [(0, 0)] * 9) * 10),
     "requests succeed again": (False, [(10, 10)] * 10 + [(10, 0)]),
+    "short bursts add up": (True, ([(10, 0)] * 20 + [(10, 9)]) * 5 + [(10, 0)] * 2),
+    "short bursts are hours apart": (False, ([(10, 0)] * 120 + [(10, 9)]) * 5),
+    "the bursts have stopped": (False, ([(10, 0)] * 20 + [(10, 9)]) * 5 + [(10, 0)] * 4),
     "visitors have given up": (True, [(10, 10)] * 3 + [(0, 0)] * 15),
     "the evidence has expired": (False, [(10, 10)] * 3 + [(0, 0)] * 30),
 }

@@ -13,9 +13,18 @@ from fairlead_controller.model.node import NodeRole
 from fairlead_controller.model.spec_sections.addons import Ingress
 from fairlead_controller.plan.desired.addons.traefik_config import build_dynamic_config
 from fairlead_controller.plan.status.facts import ClusterFacts
+from fairlead_controller.plan.status.visitor_concerns import (
+    CRON_JOB_FAILED,
+    SITE_ERRORS,
+    SITE_ON_ONE_NODE,
+    list_cron_job_failures,
+    list_site_errors,
+    list_sites_on_one_node,
+)
 from fairlead_wire.applications.pod_diagnosis import PROBE_FAILED, STARTING
 from fairlead_wire.applications.wording import describe_cause, describe_headline
 from fairlead_wire.protocol.applications import (
+    CRON_JOB,
     SITE,
     ApplicationReport,
     AppReport,
@@ -91,12 +100,18 @@ def check_tenant(report: TenantReport) -> Iterator[Concern]:
         SITE_DEGRADED: [site for site in report.sites if site.state is AppState.DEGRADED],
         WORKLOAD_NOT_READY: list_unexplained_workloads(report.workloads, report.sites),
     }
-    return (replace(_build_warning(item), code=code) for code, reports in by_code.items() for item in reports)
+    concerns = {code: map(_build_warning, reports) for code, reports in by_code.items()}
+    others = {
+        SITE_ERRORS: list_site_errors(report.sites),
+        CRON_JOB_FAILED: list_cron_job_failures(report.failed_cron_jobs),
+        SITE_ON_ONE_NODE: list_sites_on_one_node(report.sites),
+    }
+    return (replace(item, code=code) for code, items in (*concerns.items(), *others.items()) for item in items)
 
 
 def list_starting_sites(sites: Sequence[AppReport]) -> Iterator[Concern]:
     """Yield a concern for each site without a ready pod that is no warning yet. Its visitors already get errors."""
-    return (_build_warning(site) for site in sites if site.state is AppState.STARTING and not site.ready_pods)
+    return (_build_warning(site) for site in sites if site.awaits_first_pod)
 
 
 def is_cut(report: ApplicationReport) -> bool:
@@ -164,8 +179,15 @@ def explain_application(cluster: str, report: AppReport) -> Explanation:
     facts += (Fact(message) for message in diagnosis.facts[:-1])
     facts += (Fact(message, nodes=nodes, component=diagnosis.code) for message in diagnosis.facts[-1:])
     notes = (*report.notes, *([_NOTHING_FOUND] if report.kind == SITE and not diagnosis.code else []))
-    code = ""
-    if report.state.is_failing:
-        site_code = SITE_DOWN if report.state is AppState.DOWN else SITE_DEGRADED
-        code = site_code if report.kind == SITE else WORKLOAD_NOT_READY
-    return Explanation(cluster, tuple(facts), diagnosis.fix, " ".join(notes), well=True, code=code)
+    return Explanation(cluster, tuple(facts), diagnosis.fix, " ".join(notes), well=True, code=_find_code(report))
+
+
+def _find_code(report: AppReport) -> str:
+    """Return the code of the warning about a site, a workload or a CronJob, or an empty string."""
+    if report.has_server_errors:
+        return SITE_ERRORS
+    if not report.state.is_failing:
+        return ""
+    if report.kind == SITE:
+        return SITE_DOWN if report.state is AppState.DOWN else SITE_DEGRADED
+    return CRON_JOB_FAILED if report.kind == CRON_JOB else WORKLOAD_NOT_READY

@@ -61,7 +61,7 @@ class StatusCheck:
     """One kind of problem. `scope` is the class of facts that `find` takes.
 
     The check is skipped while anything in `unless` applies: the code of an earlier error, `_RESTORING` or `_DELETING`.
-    A concern is notified after `delay` seconds. `notifications.decisions` groups related concerns by their `tier`.
+    A concern is notified after `delay` seconds. `notifications.decisions` groups and orders the concerns by `tier`.
     """
 
     code: str
@@ -319,7 +319,7 @@ CHECKS = (
     _warning("registry-unrestricted", FleetFacts, image_access.check_registry),
     _warning("seed-unrestricted", FleetFacts, image_access.check_seeds),
     *AVAILABILITY_CHECKS,
-    _warning(FREE_NODE_UNREACHABLE, FleetFacts, node_concerns.check_free_nodes),
+    _warning(FREE_NODE_UNREACHABLE, FleetFacts, node_concerns.check_free_nodes, delay=node_concerns.FORGETTING_SECONDS),
     _warning("approval-pending", FleetFacts, fleet_concerns.check_waiting_servers),
     _warning(NOTIFICATION_FAILING, FleetFacts, notification_concerns.check_destinations),
     _warning("controller-alarm-missing", FleetFacts, notification_concerns.check_holders),
@@ -341,7 +341,7 @@ APPLICATION_CODES = frozenset(
 
 
 def get_tier(code: str) -> Tier:
-    """Return how a concern is notified. A stored incident can have a code that this release does not know."""
+    """Return how a concern is notified. A stored alert can have a code that this release does not know."""
     if code == CONTROLLER_UNREACHABLE:
         return Tier.SERVER
     return _CHECKS_BY_CODE[code].tier if code in _CHECKS_BY_CODE else Tier.WARNING

@@ -4,6 +4,8 @@ Each round adds one sample for each site that had requests: the increase of its 
 this round and the previous one. Going back from the newest, the samples form periods with a minimum length and number
 of requests. A site is failing if each of its three latest periods has a large share of errors. A short burst therefore
 never counts, a quiet site is judged over a longer time, and the first good period ends the failure.
+
+Repeated bursts in which most requests fail add up over an hour. Each further burst then counts as a failure.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from fairlead_wire.protocol.applications import (
@@ -31,6 +33,10 @@ MIN_PERIOD_REQUESTS = 2
 FAILING_PERIODS = 3
 MIN_ERROR_SHARE = 0.25
 MIN_ERRORS = 5
+BURST_HISTORY_SECONDS = 3_600.0
+BURST_TOTAL_SECONDS = 150.0
+BURST_ECHO_SECONDS = 100.0
+"""A burst counts for this long after its end, which outlasts the delay of a notification."""
 _GATEWAY = re.compile(r"-gw(?=-)")
 
 Site = tuple[str, str]
@@ -98,10 +104,18 @@ def add_counters(history: TrafficHistory, counters: Counters, routers: RouterInd
     samples = {}
     for site in history.samples.keys() | requests.keys():
         added = [Sample(history.read_at, now, requests[site], errors[site])] if site in requests else []
-        if kept := [item for item in (*history.samples.get(site, ()), *added) if 0 <= now - item.end < HISTORY_SECONDS]:
+        if kept := [item for item in (*history.samples.get(site, ()), *added) if _is_kept(item, now)]:
             samples[site] = kept
     measured_at = now if compared else history.measured_at
     return replace(history, counters=counters, read_at=now, measured_at=measured_at, samples=samples)
+
+
+def _is_burst(sample: Sample) -> bool:
+    return sample.errors >= max(MIN_PERIOD_REQUESTS, sample.requests / 2)
+
+
+def _is_kept(sample: Sample, now: float) -> bool:
+    return 0 <= now - sample.end < (BURST_HISTORY_SECONDS if _is_burst(sample) else HISTORY_SECONDS)
 
 
 def _list_increases(before: Mapping[str, RouterCounter], after: Mapping[str, RouterCounter]) -> Iterator[RouterCounter]:
@@ -122,7 +136,7 @@ def add_states(history: TrafficHistory, sites: Sequence[AppReport], now: float) 
     seen = (*history.states.items(), *states.items())
     unserved = {host for host, state in seen if state in (AppState.DOWN, AppState.STOPPED)}
     recovered = history.states.keys() - states.keys()
-    earlier = {host: at for host, at in history.excused_until.items() if 0 <= now - at < HISTORY_SECONDS}
+    earlier = {host: at for host, at in history.excused_until.items() if 0 <= now - at < BURST_HISTORY_SECONDS}
     return replace(history, states=states, excused_until=earlier | dict.fromkeys(unserved | recovered, now))
 
 
@@ -132,7 +146,9 @@ def list_site_traffic(history: TrafficHistory, now: float) -> tuple[SiteTraffic,
     for (host, namespace), samples in sorted(history.samples.items()):
         recent = [item for item in samples if now - item.end < TRAFFIC_MINUTES * 60]
         excused_until = history.excused_until.get(host, 0.0)
-        since = _find_failure_start([item for item in samples if item.end > excused_until])
+        unexcused = [item for item in samples if item.end > excused_until]
+        since = _find_failure_start([item for item in unexcused if now - item.end < HISTORY_SECONDS])
+        since = since or _find_repeated_bursts(unexcused, now)
         traffic = Traffic(True, sum(item.requests for item in recent), sum(item.errors for item in recent), since)
         results.append(SiteTraffic(host, namespace, traffic))
     return tuple(results)
@@ -142,6 +158,13 @@ def _find_failure_start(samples: Sequence[Sample]) -> float:
     failing = list(takewhile(lambda item: item.errors >= MIN_ERROR_SHARE * item.requests, _list_periods(samples)))
     is_sustained = len(failing) >= FAILING_PERIODS and sum(item.errors for item in failing) >= MIN_ERRORS
     return failing[-1].start if is_sustained else 0.0
+
+
+def _find_repeated_bursts(samples: Sequence[Sample], now: float) -> float:
+    bursts = list(filter(_is_burst, samples))
+    is_repeated = any(earlier.end < later.start for earlier, later in pairwise(bursts))
+    is_long = sum(item.end - item.start for item in bursts) >= BURST_TOTAL_SECONDS
+    return bursts[0].start if is_repeated and is_long and now - bursts[-1].end < BURST_ECHO_SECONDS else 0.0
 
 
 def _list_periods(samples: Sequence[Sample]) -> Iterator[Sample]:
