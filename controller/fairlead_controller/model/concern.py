@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 MAX_UNLISTED_PARTS = 100
@@ -60,6 +61,10 @@ class Concern:
 
 def count_unlisted(summary: Concern, count: int) -> Concern:
     """Return a concern with a further part for each unnamed object, so that a growing count is notified."""
-    numbers = range(min(count, MAX_UNLISTED_PARTS))
-    unnamed = (replace(summary, identity=f"{summary.subject} {number}", parts=()) for number in numbers)
-    return replace(summary, parts=(*summary.parts, *unnamed))
+    return divide_concern(summary, (f"{summary.subject} {number}" for number in range(min(count, MAX_UNLISTED_PARTS))))
+
+
+def divide_concern(summary: Concern, identities: Iterable[str]) -> Concern:
+    """Return a concern with a further part for each identity. These parts share the concern's text."""
+    added = (replace(summary, identity=identity, parts=()) for identity in identities)
+    return replace(summary, parts=(*summary.parts, *added))

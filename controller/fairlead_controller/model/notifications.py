@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
+from hashlib import sha256
 
 SETTINGS_TOPIC = "notification-settings"
 """The topic of the change feed for `NotificationSettings`."""
@@ -64,6 +65,11 @@ class Destination:
     failing_since: float = 0.0
     reaches_some: bool = False
     tenant: str = ""
+
+    @property
+    def fingerprint(self) -> str:
+        """A value that changes with the name and the URL."""
+        return f"{self.name} {sha256(self.url.encode()).hexdigest()[:8]}"
 
 
 @dataclass(frozen=True)
@@ -190,8 +196,8 @@ class Incident:
 class NotificationState:
     """The record of sent messages. The holders keep a copy, and the copy with the highest `version` is current.
 
-    `destinations` has the names that `alerts` take into account. `holders` has the IDs of the nodes that may know the
-    destinations' URLs. `adopted` has the IDs of the latest messages that holders have sent.
+    `destinations` has the fingerprints that `alerts` take into account. `holders` has the IDs of the nodes that may
+    know the destinations' URLs. `adopted` has the IDs of the latest messages that holders have sent.
     """
 
     version: float = 0.0

@@ -88,9 +88,7 @@ class HolderAlarms:
         holders = self.list_holders() if settings.fleet_receivers else []
         is_choosing = bool(settings.fleet_receivers) and not holders  # as before the first agents have reconnected
         former = [] if is_choosing else [fleet.nodes[node_id] for node_id in state.holders if node_id in fleet.nodes]
-        content = STATE_CODEC.dump_json(state)
-        record = pb.NotificationRecord(version=state.version, content=content)
-        plain = pb.WatchController(record=record if len(content) <= MAX_RECORD_BYTES else None)
+        plain = pb.WatchController(record=pb.NotificationRecord(version=state.version, content=_encode_record(state)))
         plain.adopted_reports.extend(state.adopted)
         requests = {node.id: plain for node in (*former, fleet.own) if node and _can_watch(node)}
         for position, node in enumerate(holders):
@@ -140,6 +138,14 @@ class HolderAlarms:
 
         await asyncio.gather(*map(send, requests.keys() & self._sessions.get_reachable_ids()))
         return results
+
+
+def _encode_record(state: NotificationState) -> bytes:
+    """Return the record for the nodes. An oversized one keeps only its most important alerts."""
+    while len(content := STATE_CODEC.dump_json(state)) > MAX_RECORD_BYTES and (state.alerts or state.sightings):
+        ranked = sorted(state.alerts, key=lambda alert: (bool(alert.ended_at), -alert.tier))
+        state = replace(state, alerts=tuple(ranked[: len(ranked) // 2]), sightings=())
+    return content
 
 
 def _can_watch(node: Node) -> bool:

@@ -154,8 +154,8 @@ class Notifier:
     async def _notify(self, stored: _Stored, seconds: float) -> None:
         previous = self._unsaved or stored.state
         receivers = stored.settings.receivers
-        names = tuple(item.name for item in receivers)
-        state = convert_incidents(await self._exchange(stored, previous), names, self._core.clock.now())
+        fingerprints = tuple(item.fingerprint for item in receivers)
+        state = convert_incidents(await self._exchange(stored, previous), receivers, self._core.clock.now())
         state = await self._look(stored, state, seconds)
         # The nodes return their newer record only after the confirmation, and one round can come too early.
         is_outdated = (
@@ -168,7 +168,7 @@ class Notifier:
         elif any(self._is_observed_site(key) and self._timers.is_due(key) for key in self._timers.findings.present):
             alerts = tuple(open_alerts(alerts, self._timers, stored.silences, self._core.clock.now()))
         alerts = tuple(adjust_destinations(alerts, state.destinations, receivers))
-        state = await self._save(previous, replace(state, alerts=alerts, destinations=names), is_outdated)
+        state = await self._save(previous, replace(state, alerts=alerts, destinations=fingerprints), is_outdated)
         if updates := await self._list_sendable(stored, state, is_outdated):
             delivered = await self._send(updates, stored.fleet.id)
             alerts = tuple(record_deliveries(state.alerts, delivered))

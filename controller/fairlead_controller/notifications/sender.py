@@ -24,7 +24,6 @@ import requests  # noqa: TID251 - Apprise sends with it
 from apprise.plugins import url_to_dict
 from apprise.plugins.opsgenie import OPSGENIE_API_LOOKUP
 
-from fairlead_controller.notifications.urls import normalize_url
 from fairlead_wire.protocol.notifications import (
     SEND_TIMEOUT_SECONDS,
     UNCONFIRMED,
@@ -110,7 +109,7 @@ def send(delivery: Delivery) -> Outcome:
 
 
 def _send(delivery: Delivery) -> Outcome:
-    url = normalize_url(delivery.url)
+    url = delivery.url
     parsed = url_to_dict(url)
     if refusal := _find_refusal(url, parsed):
         return Outcome(refusal, is_invalid=True)
@@ -141,9 +140,15 @@ def _page(service: Any, delivery: Delivery, scheme: str) -> Outcome:
         service.action, service.dedup, service.body_maxlen = "map", alert_id, _PAGERDUTY_SUMMARY_LENGTH
     else:
         service.action, service.alias = "new", alert_id
+    if delivery.reopens:
+        _close_alert(service, delivery, scheme, alert_id)  # If this fails, the message still updates the alert.
     outcome = _notify(service, delivery, scheme) if opens else Outcome()
     if outcome.error or delivery.kind not in (MessageKind.RESOLVED, MessageKind.INFO):
         return outcome
+    return _close_alert(service, delivery, scheme, alert_id)
+
+
+def _close_alert(service: Any, delivery: Delivery, scheme: str, alert_id: str) -> Outcome:
     if scheme == "pagerduty":
         return _notify(service, replace(delivery, kind=MessageKind.RESOLVED), scheme)
     # Apprise closes only the Opsgenie alerts that the same process has opened.

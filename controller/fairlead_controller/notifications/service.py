@@ -29,6 +29,7 @@ from fairlead_controller.model.notifications import (
 )
 from fairlead_controller.notifications.decisions.messages import build_test_delivery
 from fairlead_controller.notifications.delivery import deliver, record_outcomes, request_heartbeat
+from fairlead_controller.notifications.urls import normalize_url
 from fairlead_controller.plan.status.checks import CHECKS
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Invalid, Missing, Refused
@@ -237,7 +238,7 @@ def _build_destination(repositories: Repositories, request: pb.AddDestinationReq
     stored = repositories.notifications.get_settings().destinations
     tenant = _find_tenant(repositories, request.tenant) if request.tenant else ""
     scheme = match[1] if (match := _SCHEME.match(request.url)) else "service"
-    added = Destination(request.name, request.url, scheme, request.heartbeat, tenant=tenant)
+    added = Destination(request.name, normalize_url(request.url), scheme, request.heartbeat, tenant=tenant)
     added = replace(added, name=added.name or _choose_name(added, stored))
     if any(item.name == added.name and item.tenant != tenant for item in stored):
         raise Refused(

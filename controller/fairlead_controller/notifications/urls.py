@@ -1,4 +1,4 @@
-"""Rewrites the URLs that Apprise would read differently from the user who wrote them. No I/O."""
+"""Rewrites a new destination's URL if Apprise would read it differently from the user who wrote it. No I/O."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from urllib.parse import quote, unquote
 
 _IMPLICIT_TLS_PORT = "465"
 _MAIL_OPTION = re.compile(r"[?&](?:bcc|cc|from|mode|name|pass|password|reply|smtp|to|user)=", re.IGNORECASE)
-_MAIL_SERVER = re.compile(r"(?P<host>[\w.-]+|\[[0-9a-fA-F:]+\])(?::(?P<port>\d+))?(?P<path>/[^?]*)?(?:\?[\w+:-]+=.*)?")
-_SERVER_WITHOUT_LOGIN = re.compile(r"(?:localhost|[\w-]+(?:\.[\w-]+)+):\d+/")
-"""As in smtp.example.com:25/ops@example.com."""
+_MAIL_SERVER = re.compile(r"(?:[\w.-]+|\[[0-9a-fA-F:]+\])(?::(?P<port>\d+))?(?:/(?![^?]*:\d)[^?]*)?(?:\?[\w+:-]+=.*)?")
+"""A host, a port, recipients and options. A path with a port is the end of a password."""
+_MAIL_URL = re.compile(rf"(?:[^@/?# ]*@)?{_MAIL_SERVER.pattern}")
 _WEBHOOK_SCHEMES = ("form", "forms", "json", "jsons")
 _WEBHOOK_OPTIONS = frozenset(
     {"attach-as", "cto", "emojis", "format", "method", "optional", "overflow", "pass", "password", "port", "redirect"}
@@ -30,36 +30,28 @@ def normalize_url(url: str) -> str:
 
 def _normalize_mail(rest: str) -> str:
     """Encode the login, send from a user name that is an address, and use implicit TLS on its port."""
-    login, server = _split_login(rest)
-    user, _, password = map(unquote, login.partition(":"))
-    options = {match[0][1:-1].lower() for match in _MAIL_OPTION.finditer(server)}
+    options = {match[0][1:-1].lower() for match in _MAIL_OPTION.finditer(rest)}
     added = []
-    if "@" in user and "from" not in options:
-        added.append(f"from={quote(user, safe='')}")
-    if (parts := _MAIL_SERVER.fullmatch(server)) and parts["port"] == _IMPLICIT_TLS_PORT and "mode" not in options:
+    if (index := _find_end_of_unencoded_login(rest)) is not None:
+        user, _, password = (quote(unquote(part), safe="") for part in rest[:index].partition(":"))
+        rest = f"{user}:{password}{rest[index:]}"
+        if "%40" in user and "from" not in options:
+            added.append(f"from={user}")
+    if (parts := _MAIL_URL.fullmatch(rest)) and parts["port"] == _IMPLICIT_TLS_PORT and "mode" not in options:
         added.append("mode=ssl")
-    if added:
-        server += ("&" if "?" in server else "?") + "&".join(added)
-    return f"{quote(user, safe='')}:{quote(password, safe='')}@{server}" if login else server
+    return f"{rest}{'&' if '?' in rest else '?'}{'&'.join(added)}" if added else rest
 
 
-def _split_login(rest: str) -> tuple[str, str]:
-    """Split at the "@" that a server follows. The user name, the password, the path and the options can have others."""
+def _find_end_of_unencoded_login(rest: str) -> int | None:
+    """Return the index of the "@" before the server, or None if the URL is valid as it is.
+
+    A valid URL is never reinterpreted, because its password could then go to the domain of a recipient in its path.
+    """
+    if _MAIL_URL.fullmatch(rest):
+        return None
     end = option.start() if (option := _MAIL_OPTION.search(rest)) else len(rest)
     positions = (index for index in range(end) if rest[index] == "@" and ":" in rest[:index])
-    index = next((index for index in positions if _is_server(rest[index + 1 :])), None)
-    if index is None or _SERVER_WITHOUT_LOGIN.match(rest):
-        return "", rest
-    return rest[:index], rest[index + 1 :]
-
-
-def _is_server(text: str) -> bool:
-    """In doubt, the text is a server with recipients in its path, so that no password goes to a recipient's domain."""
-    if (parts := _MAIL_SERVER.fullmatch(text)) is None:
-        return False
-    path = parts["path"] or ""
-    is_end_of_password = "@" in path and (re.search(r":\d+$", path) or re.fullmatch(r"(?!localhost)\w+", parts["host"]))
-    return not is_end_of_password
+    return next((index for index in positions if _MAIL_SERVER.fullmatch(rest, index + 1)), None)
 
 
 def _keep_query(rest: str) -> str:

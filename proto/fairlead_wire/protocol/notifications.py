@@ -31,7 +31,8 @@ class Delivery:
     """One message for one destination. Without a `body`, the URL is only validated.
 
     `proxies` has pairs of a proxy scheme and a value, which can contain a password. They apply to the whole process.
-    A paging service groups the messages with one `alert_id`, and a resolution with that ID closes them.
+    A paging service groups the messages with one `alert_id`, and a resolution with that ID closes them. With `reopens`,
+    the open alert is closed first, because a message that is added to it pages nobody.
     """
 
     url: str = field(repr=False)
@@ -40,6 +41,7 @@ class Delivery:
     body: str = ""
     proxies: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     alert_id: str = ""
+    reopens: bool = False
 
 
 @dataclass(frozen=True)
@@ -75,6 +77,7 @@ def decode_deliveries(content: bytes) -> list[Delivery]:
             item["body"],
             tuple((scheme, value) for scheme, value in item.get("proxies", ())),
             item.get("alert_id", ""),
+            item.get("reopens", False),
         )
         for item in json.loads(content)
     ]

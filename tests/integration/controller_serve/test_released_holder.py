@@ -111,10 +111,10 @@ async def test_new_controller_learns_the_open_incidents_from_the_holder(state, r
 
     assert restored.incidents == ()
     assert [item.url for item in settings.receivers] == [item.url for item in recorded.alarm.destinations]
-    warning, loss = sorted(merged.incidents, key=lambda incident: incident.tier)
+    [warning], [loss] = merged.incidents, merged.alerts
     [expected] = json.loads(recorded.record.content)["incidents"]
     assert select_recorded(json.loads(json.dumps(asdict(warning))), expected) == expected
-    assert ({key.node for key in loss.members}, loss.notified) == ({"web-1"}, ("hook",))
+    assert (loss.key.node, loss.told) == ("web-1", ("hook",))
     assert (loss.opened_at, merged.adopted) == (recorded.report.sent_at, (recorded.report.id,))
 
 

@@ -101,13 +101,15 @@ async def test_short_failures_add_up(fleet, problem, seconds):
     assert [message.label for message in fleet.messages] == ["Failure", "Resolved"]
 
 
-@pytest.mark.parametrize(("down", "up"), [(90, 390), (70, 60), (300, 3_000), (70, 7_000), (HOUR, 8 * HOUR + 60)])
+@pytest.mark.parametrize(
+    ("down", "up"), [(90, 390), (70, 60), (300, 3_000), (70, 7_000), (400, 600), (HOUR, 12 * HOUR + 60)]
+)
 async def test_a_flapping_site_causes_at_most_12_messages_a_day(fleet, down, up):
     for _ in range(2 * DAY // (down + up)):
         await fleet.run(down, SITE)
         assert fleet.messages[-1].kind is MessageKind.FAILURE or down < 90
         await fleet.run(up)
-    await fleet.run(9 * HOUR)
+    await fleet.run(13 * HOUR)
     times = [message.time for message in fleet.messages]
     assert max(sum(start <= time < start + DAY for time in times) for start in times) <= 12
     assert fleet.messages[-1].label == "Resolved"
@@ -118,6 +120,43 @@ async def test_a_flapping_site_delays_no_other(fleet):
         await fleet.run(90, SITE)
         await fleet.run(390)
     assert await fleet.run(70, BLOG) + await fleet.run(70) == ["Failure", "Partly resolved"]
+
+
+async def test_a_lasting_outage_of_a_flapping_site_is_reported(fleet):
+    for _ in range(5):
+        await fleet.run(90, SITE)
+        await fleet.run(HOUR)
+    await fleet.run(100, BLOG)
+    assert SITE.name not in fleet.messages[-1].title
+    assert await fleet.run(320, BLOG, SITE) + await fleet.run(HOUR, BLOG, SITE) == ["Still failing"]
+
+
+async def test_a_site_that_alternates_between_two_failures_causes_at_most_12_messages_a_day(fleet):
+    for _ in range(70):
+        for problem in (SITE, build_concern("site-errors", SITE.name)):
+            await fleet.run(100, problem)
+            await fleet.run(500)
+    assert len(fleet.messages) <= 12
+
+
+async def test_a_backup_that_changes_its_problem_is_not_resolved(fleet):
+    failed, old = (build_concern("volume-not-backed-up", "backup", identity=f"shop/db {kind}") for kind in "ab")
+    assert await fleet.run(HOUR, failed) + await fleet.run(HOUR, old) == ["Warning", "Warning"]
+
+
+async def test_a_restart_does_not_resolve_server_errors_before_they_can_be_measured(fleet):
+    errors = build_concern("site-errors", SITE.name)
+    await fleet.run(600, errors)
+    fleet.restart()
+    assert await fleet.run(150) + await fleet.run(600, errors) == []
+
+
+async def test_a_site_that_is_pushed_out_of_a_tenants_report_is_not_resolved(fleet):
+    fleet.add_destination("team", tenant="prod/shop")
+    fleet.report = ApplicationReport(tenants=(TenantReport("shop", (SITE,), failing_sites=1),))
+    await fleet.run(600)
+    fleet.report = ApplicationReport(tenants=(TenantReport("shop", (BLOG,), failing_sites=2),))
+    assert await fleet.run(HOUR) == ["Failure"]
 
 
 async def test_an_open_failure_is_repeated_once_a_day(fleet):
@@ -300,4 +339,6 @@ async def test_the_incidents_of_0_5_0_are_continued_without_a_repetition(fleet):
     credentials = [build_concern(shared.code, shared.subject, identity=name) for name in "ab"]
     assert await fleet.run(20 * HOUR, SERVER, SITE, *credentials) == ["Resolved"]
     assert "Over" in fleet.messages[0].title
+    assert await fleet.run(600, SERVER, *credentials) == ["Partly resolved"]
+    assert SITE.name in fleet.messages[1].title
     assert await fleet.run(HOUR) == ["Resolved", "Resolved"]

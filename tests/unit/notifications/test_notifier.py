@@ -93,11 +93,40 @@ async def test_a_message_that_keeps_failing_blocks_no_other(fleet):
     assert await fleet.run(70, warning, SITE) == ["Failure"]
 
 
-@pytest.mark.parametrize(("outcome", "attempts"), [(Outcome(warning="Only some."), 1), (UNCONFIRMED, 4)])
+@pytest.mark.parametrize(("outcome", "attempts"), [(Outcome(warning="Only some."), 1), (UNCONFIRMED, 3)])
 async def test_a_message_that_may_have_arrived_is_hardly_repeated(fleet, outcome, attempts):
     fleet.outcomes["mail"] = outcome
-    await fleet.run(80_000, SITE)
+    await fleet.run(3_600, SITE)
     assert (fleet.attempts, bool(fleet.settings.destinations[0].failure)) == (attempts, True)
+
+
+async def test_a_destination_that_has_stopped_responding_gets_the_failure_soon_after_its_return(fleet):
+    fleet.outcomes["mail"] = UNCONFIRMED
+    await fleet.run(7_200, SITE)
+    fleet.outcomes.clear()
+    assert await fleet.run(1_810, SITE) == ["Failure"]
+
+
+async def test_a_flapping_server_is_reported_although_it_is_the_only_holder(fleet):
+    fleet.state = NotificationState(holders=("id-2",))
+    for _ in range(5):
+        fleet.connected = frozenset()
+        await fleet.run(60, SERVER)
+        fleet.connected = frozenset({"id-2"})
+        await fleet.run(70)
+    assert fleet.messages
+
+
+async def test_a_new_url_under_an_old_name_gets_the_open_alerts(fleet):
+    await fleet.run(600, SITE)
+    fleet.settings = NotificationSettings((Destination("mail", "other"),))
+    assert await fleet.run(600, SITE) == ["Failure"]
+
+
+async def test_a_clock_that_was_set_back_postpones_no_reminder(fleet):
+    await fleet.run(600, SITE)
+    fleet.now -= 500_000
+    assert await fleet.run(87_000, SITE) == ["Still failing"]
 
 
 async def test_messages_are_sent_once_from_a_full_disk(fleet):

@@ -18,7 +18,7 @@ MINUTE = 60
 HOUR = 3_600
 DURATION = 5 * HOUR
 DESTINATIONS = ("mail", "chat")
-REBOOT = Maintenance(frozenset({"prod"}), frozenset({"web-2"}))
+REBOOT = Maintenance(frozenset({"prod"}), frozenset({"web-2"}), frozenset({"prod"}))
 PREVIEWS = [build_site(f"a{number}.example.com") for number in range(21)]
 
 
@@ -31,6 +31,7 @@ PROBLEMS = dict(
         ("www.example.com", build_site("www.example.com")),
         ("wiki.example.com", build_site("wiki.example.com", "volume-node-not-ready", "web-2")),
         name_concern("server-3", "node-unreachable", "node", "web-3"),
+        name_concern("the-quorum", "etcd-quorum-lost", "etcd", "web-3"),
         name_concern("the-addon", "addon-unhealthy", "ingress"),
         name_concern("the-worker", "workload-not-ready", "preview/worker"),
         name_concern("the-database", "workload-not-ready", "default/postgres"),
@@ -39,7 +40,15 @@ PROBLEMS = dict(
     ]
 )
 DISTURBANCES = ("reboot", "silence", "full disk", "previews", "mail refuses", "chat refuses", "chat refuses warnings")
-BOUNDS = {"node-unreachable": 3 * MINUTE, "addon-unhealthy": 8 * MINUTE, "workload-not-ready": 11 * MINUTE}
+BOUNDS = {
+    "etcd-quorum-lost": 8 * MINUTE,
+    "node-unreachable": 3 * MINUTE,
+    "addon-unhealthy": 8 * MINUTE,
+    "workload-not-ready": 11 * MINUTE,
+}
+LASTING = ((), ("previews",), ("credential-a", "chat refuses warnings"))
+"""The things that last for the whole run, by seed."""
+SECOND_FAILURES = ("server-3", "the-quorum")
 WARNING_BOUND = 36 * MINUTE
 MAINTENANCE_BOUND = 36 * MINUTE
 SITE_DOWNTIME = 3 * MINUTE
@@ -94,17 +103,18 @@ class Reader:
         for name, problem in PROBLEMS.items():
             is_waiting = name in active and now > self.excused_until
             self.ages[name] = self.ages[name] + ROUND_SECONDS if is_waiting else 0
-            is_planned = "reboot" in active or not is_waiting
+            is_planned = ("reboot" in active and name not in SECOND_FAILURES) or not is_waiting
             self.unplanned_ages[name] = 0 if is_planned else self.unplanned_ages[name] + ROUND_SECONDS
             if is_waiting and name not in self.believed:
                 self._set_deadline(name, problem, active, now)
         return [name for name, deadline in self.deadlines.items() if now > deadline]
 
     def _set_deadline(self, name, problem, active, now):
-        if not isinstance(problem, Concern):
+        if not isinstance(problem, Concern) or problem.code == "node-unreachable":
             self.downtimes[name].append(now)
             if ROUND_SECONDS * sum(time > now - HOUR for time in self.downtimes[name]) >= SITE_DOWNTIME:
                 self.deadlines.setdefault(name, now + SITE_BOUND)
+        if not isinstance(problem, Concern):
             return
         bound = BOUNDS.get(problem.code, WARNING_BOUND)
         is_refused = problem.code not in BOUNDS and self.name == "chat" and now < self.warnings_refused_until
@@ -136,6 +146,8 @@ def disturb(fleet, readers, active, restarts):
 async def test_every_lasting_failure_is_named_in_time_and_resolved(monkeypatch, seed):
     generator = random.Random(seed)
     periods = {name: draw_periods(generator, name in DISTURBANCES) for name in (*PROBLEMS, *DISTURBANCES)}
+    for name in LASTING[seed % len(LASTING)]:
+        periods[name] = set(range(DURATION // ROUND_SECONDS))
     restarts = set(generator.sample(range(DURATION // ROUND_SECONDS), 3))
     fleet = NotifiedFleet(monkeypatch)
     fleet.add_destination("chat")
@@ -158,7 +170,7 @@ async def test_every_lasting_failure_is_named_in_time_and_resolved(monkeypatch, 
         ], f"after {number * ROUND_SECONDS} s"
 
     disturb(fleet, readers.values(), set(), False)
-    await run(9 * HOUR)
+    await run(13 * HOUR)
     assert not any(alert for alert in fleet.state.alerts if not alert.ended_at or len(alert.told) < len(readers))
     starts = sum(number - 1 not in periods[name] for name in (*PROBLEMS, "previews") for number in periods[name])
     for name in DESTINATIONS:

@@ -66,7 +66,7 @@ def test_rejecting_the_only_recipient_is_an_error(receivers):
 @pytest.mark.parametrize("user", ["fleet", "fleet@example.test"])
 @pytest.mark.parametrize("password", ["p@w", "a/b#c?d", "12/ab", "p@w.x/y", "a b:c+d", "100%", "a&b=c", "p@w.x?", "@"])
 def test_mail_logs_in_with_any_password(receivers, user, password):
-    url = receivers.smtp_url.replace("://", f"://{user}:{password}@")
+    url = normalize_url(receivers.smtp_url.replace("://", f"://{user}:{password}@"))
     assert not send(Delivery(url, body="x")).error
     assert (receivers.logins, len(receivers.emails)) == ([(user, password)], 1)
 
@@ -77,6 +77,10 @@ def test_mail_logs_in_with_any_password(receivers, user, password):
         ("mailtos://a%40b.test:p%2F@smtp.b.test?from=a@b.test", ""),
         ("mailtos://a:p@b.test/c@b.test/d@b.test", ""),
         ("mailtos://a:p@smtp.b.test/c@c.test", ""),
+        ("mailto://a:p@postfix:587/c@c.test?from=a@b.test", ""),
+        ("mailtos://a@smtp.b.test:587/c@c.test?pass=p", ""),
+        ("mailto://postfix:25/c@c.test", ""),
+        ("mailtos://a%40b.test:p@c.test?smtp=smtp.c.test", ""),
         ("mailto://smtp.b.test:25/c@b.test?from=a@b.test", ""),
         ("mailto://smtp.b.test:25?from=a@b.test", ""),
         ("mailtos://a:p@smtp.b.test:465?mode=starttls", ""),
@@ -90,7 +94,7 @@ def test_only_what_apprise_would_misread_is_rewritten(url, normalized):
 
 
 def test_a_webhook_keeps_its_query(receivers):
-    assert not send(Delivery(f"{receivers.webhook_url}?token=a%2Fb", body="x")).error
+    assert not send(Delivery(normalize_url(f"{receivers.webhook_url}?token=a%2Fb"), body="x")).error
     assert receivers.paths == [f"/{SECRET}?token=a%2Fb"]
 
 
@@ -119,6 +123,13 @@ def test_pagerduty_resolves_the_alert_that_it_has_opened(recorded):
     assert [event["event_action"] for event in events] == ["trigger", "resolve"] * 2
     assert [event["dedup_key"] for event in events] == ["fleet-failure"] * 2 + [events[2]["dedup_key"]] * 2
     assert len(events[0]["payload"]["summary"]) <= 1_024
+
+
+def test_a_further_failure_pages_again(recorded):
+    assert not send(
+        Delivery("pagerduty://routing@api", MessageKind.FAILURE, "t", "x", alert_id="a", reopens=True)
+    ).error
+    assert [json.loads(body)["event_action"] for body in recorded] == ["resolve", "trigger"]
 
 
 def test_opsgenie_closes_the_alert_that_it_has_opened(recorded):

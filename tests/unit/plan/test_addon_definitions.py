@@ -32,6 +32,7 @@ SINGLE_ADDON_USERS = {
     "plan/desired/objects.py": {"RUNTIME_CLASSES"},
     "plan/impact/addons.py": {"local_storage"},
     "plan/impact/protections.py": {"INGRESS", "NETWORK_POLICIES", "RESERVES"},
+    "plan/status/unreachable_advice.py": {"LOCAL_STORAGE"},
     "plan/status/application_concerns.py": {"INGRESS", "LOAD_BALANCER", "NETWORK_POLICIES"},
     "plan/status/progress.py": {"CLUSTER_DNS"},
     "plan/validation/preflight/network.py": {"ingress"},

@@ -18,9 +18,11 @@ from fairlead_controller.plan.status.checks import (
     QUORUM_LOST,
     get_tier,
 )
+from fairlead_controller.plan.status.visitor_concerns import SITE_ERRORS
 from fairlead_wire.protocol.applications import ApplicationReport, TenantReport
 
-_VOLUME_CODES = frozenset({"volume-not-backed-up", "volume-missing", "volume-operation-unfinished"})
+_BACKUP_CODE = "volume-not-backed-up"
+_VOLUME_CODES = frozenset({_BACKUP_CODE, "volume-missing", "volume-operation-unfinished"})
 """The identity of these concerns starts with the namespace of the claim."""
 
 
@@ -40,13 +42,14 @@ class Findings:
 
     - `present`: the concerns, in the order of display.
     - `starting`: those among them that are sites whose pods are still within their time to start.
-    - `unchecked`: the cluster and the code of each check that was skipped or had no complete input.
-    - `explained`: the failing workloads whose concern is replaced by that of their site.
+    - `unchecked`: the cluster, the tenant or "", and the code of each check that was skipped or had no complete input.
+    - `explained`: the failing workloads whose concern is replaced by that of their site, and the errors of the sites
+      whose requests are not measured.
     """
 
     present: Mapping[ConcernKey, Concern] = field(default_factory=dict)
     starting: Collection[ConcernKey] = ()
-    unchecked: Collection[tuple[str, str]] = ()
+    unchecked: Collection[tuple[str, str, str]] = ()
     explained: Collection[ConcernKey] = ()
 
     def may_hide(self, key: ConcernKey) -> bool:
@@ -55,7 +58,8 @@ class Findings:
             return False
         is_blind = key.node in self._unreachable_nodes or key.cluster in self._clusters_without_quorum
         is_superseded = replace(key, code="") in self._failing_subjects or key in self.explained
-        return is_blind or is_superseded or (key.cluster, key.code) in self.unchecked
+        has_other_problem = key.code == _BACKUP_CODE and _get_volume(key) in self._volumes_with_problems
+        return is_blind or is_superseded or has_other_problem or (key.cluster, key.tenant, key.code) in self.unchecked
 
     @cached_property
     def _unreachable_nodes(self) -> set[str]:
@@ -64,6 +68,10 @@ class Findings:
     @cached_property
     def _clusters_without_quorum(self) -> set[str]:
         return {key.cluster for key in self.present if key.code == QUORUM_LOST}
+
+    @cached_property
+    def _volumes_with_problems(self) -> set[ConcernKey]:
+        return {_get_volume(key) for key in self.present if key.code == _BACKUP_CODE}
 
     @cached_property
     def _failing_subjects(self) -> set[ConcernKey]:
@@ -86,9 +94,8 @@ def collect_findings(concerns: Iterable[Concern], clusters: Sequence[ClusterInpu
             if not cluster.applications.failures:  # an old report does not show that a start continues
                 sites = application_concerns.list_starting_sites(report.sites)
                 starting.update(_assign_keys((replace(site, code=SITE_DOWN) for site in sites), cluster.name, tenant))
-            failing = (item.name for item in report.workloads if item.state.is_failing)
-            explained.update(ConcernKey(WORKLOAD_NOT_READY, cluster.name, name, tenant=tenant) for name in failing)
-    unchecked = {(cluster.name, code) for cluster in clusters for code in _list_unchecked_codes(cluster)}
+            explained.update(ConcernKey(code, cluster.name, name, "", tenant) for code, name in _list_explained(report))
+    unchecked = {check for cluster in clusters for check in _list_unchecked(cluster)}
     return Findings(present | starting, starting.keys(), unchecked, explained)
 
 
@@ -122,7 +129,19 @@ def _select_volumes(
     }
 
 
-def _list_unchecked_codes(cluster: ClusterInputs) -> frozenset[str]:
-    report = cluster.applications.report
-    codes = CODES_SKIPPED_BY_RESTORE if cluster.is_restoring else frozenset()
-    return codes | APPLICATION_CODES if report is None or application_concerns.is_cut(report) else codes
+def _get_volume(key: ConcernKey) -> ConcernKey:
+    """Return the key of a volume's backup without the kind of its problem."""
+    return replace(key, subject=key.subject.partition(" ")[0])
+
+
+def _list_explained(report: ApplicationReport | TenantReport) -> Iterator[tuple[str, str]]:
+    yield from ((WORKLOAD_NOT_READY, item.name) for item in report.workloads if item.state.is_failing)
+    yield from ((SITE_ERRORS, site.name) for site in report.sites if not site.traffic.is_measured)
+
+
+def _list_unchecked(cluster: ClusterInputs) -> Iterator[tuple[str, str, str]]:
+    complete = {tenant for tenant, report in _list_reports(cluster) if not application_concerns.is_cut(report)}
+    skipped = CODES_SKIPPED_BY_RESTORE if cluster.is_restoring else frozenset()
+    for tenant in ("", *(f"{cluster.name}/{name}" for name in cluster.tenants)):
+        codes = skipped if tenant in complete else skipped | APPLICATION_CODES
+        yield from ((cluster.name, tenant, code) for code in codes)

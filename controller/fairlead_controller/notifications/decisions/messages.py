@@ -27,7 +27,9 @@ _LABELS = {
     Topic.WARNING: ("Warning", MessageKind.WARNING),
     Topic.ADVICE: ("Advice", MessageKind.INFO),
 }
-FLAPPING_NOTE = "This keeps recurring. It is reported at most every 8 hours, and resolved after 8 hours without it."
+FLAPPING_NOTE = (
+    "This keeps recurring. Further short failures are not reported. The resolution follows after 12 hours without one."
+)
 
 Present = Mapping[ConcernKey, Concern]
 
@@ -52,7 +54,8 @@ def build_delivery(update: Update, present: Present, fleet_id: str) -> Delivery:
     """Return the message for an update. `present` has the current text of the concerns."""
     label, kind = _choose_label(update)
     if update.news:
-        titled = [*update.news, *update.known] if update.topic is Topic.FAILURE else update.news
+        current = [alert for alert in update.known if alert.key in present or not alert.is_flapping]
+        titled = [*update.news, *current] if update.topic is Topic.FAILURE else update.news
         paragraphs = [*_explain_news(update, present), *_format_list("Ended:", update.ended, {})]
     else:
         titled = update.ended
@@ -63,7 +66,8 @@ def build_delivery(update: Update, present: Present, fleet_id: str) -> Delivery:
     # A paging service has one alert for each topic, which only the last resolution closes.
     leaves_open = kind is MessageKind.RESOLVED and bool(update.known)
     alert_id = "" if leaves_open else format_alert_id(fleet_id, update.destination.tenant, update.topic)
-    return Delivery(update.destination.url, kind, title, "\n\n".join(paragraphs), alert_id=alert_id)
+    reopens = bool(update.news and update.known)
+    return Delivery(update.destination.url, kind, title, "\n\n".join(paragraphs), alert_id=alert_id, reopens=reopens)
 
 
 def format_alert_id(fleet_id: str, tenant: str, topic: Topic) -> str:
@@ -100,7 +104,10 @@ def _explain_news(update: Update, present: Present) -> Iterator[str]:
         yield FLAPPING_NOTE
     summary = _summarize(lead, present)
     others = [alert for alert in (*update.news, *update.known) if _summarize(alert, present) != summary]
-    yield from _format_list("Also:", others, present)
+    resting = [alert for alert in others if alert.is_flapping and alert.key not in present]
+    resting_keys = {alert.key for alert in resting}
+    yield from _format_list("Also:", [alert for alert in others if alert.key not in resting_keys], present)
+    yield from _format_list("Recurring, but not right now:", resting, present)
     yield f"Code: {lead.key.code}"
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from fairlead_controller.model.notifications import Alert, ConcernKey, Incident, NotificationState, Tier
+from fairlead_controller.model.notifications import Alert, ConcernKey, Destination, Incident, NotificationState, Tier
 from fairlead_controller.notifications.decisions.findings import Findings
+from fairlead_controller.notifications.decisions.messages import summarize_concern
 from fairlead_controller.plan.status.checks import get_tier
 
 
@@ -24,13 +25,14 @@ def adopt_alert(alerts: Sequence[Alert], reported: Alert) -> tuple[Alert, ...]:
     return (*(alert for alert in alerts if alert.key != reported.key), adopted)
 
 
-def convert_incidents(state: NotificationState, destinations: Sequence[str], now: float) -> NotificationState:
+def convert_incidents(state: NotificationState, destinations: Sequence[Destination], now: float) -> NotificationState:
     """Replace the incidents of version 0.5.0 with alerts. No destination gets a message again."""
     if not state.incidents:
         return state
     converted = (alert for incident in state.incidents for alert in _convert_incident(incident, destinations, now))
     by_key = {alert.key: alert for alert in (*converted, *state.alerts)}
-    return replace(state, alerts=tuple(by_key.values()), destinations=tuple(destinations), incidents=())
+    fingerprints = tuple(item.fingerprint for item in destinations)
+    return replace(state, alerts=tuple(by_key.values()), destinations=fingerprints, incidents=())
 
 
 def split_alerts(alerts: Sequence[Alert], findings: Findings) -> list[Alert]:
@@ -40,16 +42,18 @@ def split_alerts(alerts: Sequence[Alert], findings: Findings) -> list[Alert]:
     for key, concern in findings.present.items():
         coarse = by_key.get(replace(key, subject=concern.subject))
         if coarse and not coarse.ended_at and coarse.key not in findings.present:
-            by_key.setdefault(key, replace(coarse, key=key))
+            by_key.setdefault(key, replace(coarse, key=key, summary=summarize_concern(concern)))
             shared.add(coarse.key)
     return [alert for key, alert in by_key.items() if key not in shared]
 
 
-def _convert_incident(incident: Incident, destinations: Sequence[str], now: float) -> Iterator[Alert]:
+def _convert_incident(incident: Incident, destinations: Sequence[Destination], now: float) -> Iterator[Alert]:
     opened_at = incident.opened_at
     for key in incident.members:
-        yield Alert(key, get_tier(key.code), incident.summary, opened_at, now, told=incident.notified)
+        is_only_topic = len(incident.members) == 1 and not incident.consequences
+        summary = incident.summary if is_only_topic else f"{key.code}: {key.node or key.subject}"
+        yield Alert(key, get_tier(key.code), summary, opened_at, now, told=incident.notified)
     if not incident.members and incident.tier is not Tier.ADVICE:
         key = ConcernKey("", incident.cluster, incident.summary)
-        told = tuple(name for name in destinations if name not in incident.notified)
+        told = tuple(item.name for item in destinations if item.name not in incident.notified)
         yield Alert(key, incident.tier, incident.summary, opened_at, opened_at, incident.resolved_at, told)

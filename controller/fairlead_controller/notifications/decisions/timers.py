@@ -10,10 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.notifications import ConcernKey, Sighting, Tier
 from fairlead_controller.notifications.decisions.findings import Findings
 from fairlead_controller.notifications.decisions.maintenance import Maintenance
 from fairlead_controller.plan.status.checks import NODE_CORDONED, get_delay, get_tier
+from fairlead_controller.plan.status.visitor_concerns import SITE_ERRORS
 
 MAINTENANCE_DELAY_SECONDS = 1_800.0
 """The delay during maintenance. A stuck operation must not hide a failure forever."""
@@ -28,6 +30,10 @@ WARNING_CLEAR_SECONDS = 900.0
 """A concern has ended once it is absent for this long, so one that comes and goes causes only one message."""
 WARM_UP_SECONDS = 90.0
 """After a start, a concern can be absent only because its agent has not reported yet."""
+TRAFFIC_WARM_UP_SECONDS = 300.0
+"""After a start, the request counters need several readings before errors count."""
+MAX_HIDDEN_ALERTS = 5_000
+"""With more open alerts, those that cannot be checked end too."""
 RECHECK_SECONDS = 300.0
 """After a start, a warning must last this long, however old it is."""
 
@@ -37,7 +43,7 @@ class Timer:
     """The seconds for which a concern has been present, present since the last maintenance, and absent.
 
     `carried_age` is its age at the controller's start. `outages` has the end, as uptime, and the length of each recent
-    period of a failure that has not been reported.
+    period of a failure that has not been reported. `concern` is its latest text.
     """
 
     age: float = 0.0
@@ -45,6 +51,7 @@ class Timer:
     absence: float = 0.0
     carried_age: float = 0.0
     outages: tuple[tuple[float, float], ...] = ()
+    concern: Concern | None = None
 
 
 @dataclass(frozen=True)
@@ -70,7 +77,8 @@ class Timers:
 
     def get_absence(self, key: ConcernKey) -> float:
         """Return the seconds for which a concern is known to be absent."""
-        return self.running.get(key, Timer()).absence if self.uptime >= WARM_UP_SECONDS else 0.0
+        warm_up = TRAFFIC_WARM_UP_SECONDS if key.code == SITE_ERRORS else WARM_UP_SECONDS
+        return self.running.get(key, Timer()).absence if self.uptime >= warm_up else 0.0
 
     def has_cleared(self, key: ConcernKey) -> bool:
         """Return whether a concern has been absent long enough to count as ended."""
@@ -96,13 +104,15 @@ def advance_timers(
     """Return the timers after another look, `seconds` after the previous one. `alerted` has the open alerts."""
     uptime = timers.uptime + seconds
     maintenance = _add_cordons(maintenance, findings, timers)
+    hideable = alerted if len(alerted) <= MAX_HIDDEN_ALERTS else ()
     running = {}
     for key in {*findings.present, *timers.running, *alerted}:
         timer = timers.running.get(key, Timer())
         if concern := findings.present.get(key):
             is_planned = key in findings.starting or maintenance.explains(key, concern)
             timer = _count_presence(key, timers.running.get(key), seconds, is_planned, uptime)
-        elif key in alerted and findings.may_hide(key):
+            timer = replace(timer, concern=concern)
+        elif key in hideable and findings.may_hide(key):
             timer = replace(timer, absence=0.0)
         else:
             timer = replace(timer, absence=timer.absence + seconds)
@@ -113,9 +123,15 @@ def advance_timers(
 
 
 def restart_delays(timers: Timers) -> Timers:
-    """Return timers in which the delay of every failure starts again."""
-    warnings = {key: timer for key, timer in timers.running.items() if not get_tier(key.code).is_failure}
-    return replace(timers, running=warnings)
+    """Return timers in which the delay of every failure starts again. Only a server's first outage is forgiven."""
+    running = dict(timers.running)
+    for key, timer in timers.running.items():
+        tier = get_tier(key.code)
+        if tier.is_failure:
+            is_forgiven = tier is not Tier.SITE and len(timer.outages) == 1
+            outages = ((timer.outages[0][0], 0.0),) if is_forgiven else timer.outages
+            running[key] = replace(timer, age=0.0, unplanned_age=0.0, outages=outages)
+    return replace(timers, running=running)
 
 
 def _get_clear_seconds(key: ConcernKey) -> float:

@@ -24,7 +24,8 @@ PARTIAL_END_SECONDS = 180.0
 MIN_RETRY_SECONDS = 30.0
 MAX_RETRY_SECONDS = 600.0
 UNCONFIRMED_RETRY_FACTOR = 8
-"""A message without a response may have arrived, so the pause before a repetition grows without a limit."""
+"""A message without a response may have arrived, so the pause before a repetition grows quickly."""
+MAX_UNCONFIRMED_RETRY_SECONDS = {Topic.FAILURE: 1_800.0, Topic.WARNING: 21_600.0, Topic.ADVICE: 86_400.0}
 
 
 @dataclass(frozen=True)
@@ -72,7 +73,8 @@ def is_ready(update: Update, previous: Attempt | None, timers: Timers, now: floa
     if previous.failing_since is None:
         is_follow_up = remains and not any(map(_is_urgent, (*update.news, *update.ended)))
         return elapsed >= (FOLLOW_UP_INTERVAL_SECONDS if is_follow_up else MIN_INTERVAL_SECONDS)
-    return elapsed >= (_get_retry_pause(previous) if update.changed_at == previous.changed_at else MIN_RETRY_SECONDS)
+    is_repetition = update.changed_at == previous.changed_at
+    return elapsed >= (_get_retry_pause(previous, update.topic) if is_repetition else MIN_RETRY_SECONDS)
 
 
 def record_deliveries(alerts: Sequence[Alert], delivered: Iterable[Update]) -> list[Alert]:
@@ -85,10 +87,14 @@ def record_deliveries(alerts: Sequence[Alert], delivered: Iterable[Update]) -> l
 
 
 def adjust_destinations(alerts: Sequence[Alert], known: Collection[str], current: Sequence[Destination]) -> list[Alert]:
-    """Forget the removed destinations. A new one gets the open alerts, but not the ends of earlier ones."""
-    names = {item.name for item in current}
+    """Forget the removed destinations. A new one gets the open alerts, but not the ends of earlier ones.
+
+    `known` has the fingerprints of the previous destinations, so a new URL under an old name counts as new. It is
+    empty before the first round, in which a holder's message can already have been adopted.
+    """
+    names = {item.name for item in current if item.fingerprint in known or not known}
     tenants = {item.tenant for item in current}
-    added = sorted(names.difference(known))
+    added = [item.name for item in current if item.fingerprint not in known]
     adjusted = []
     for alert in alerts:
         told = [name for name in alert.told if name in names]
@@ -122,8 +128,8 @@ def _is_urgent(alert: Alert) -> bool:
     return alert.tier in (Tier.SITE, Tier.SERVER) or alert.key.code == QUORUM_LOST
 
 
-def _get_retry_pause(attempt: Attempt) -> float:
+def _get_retry_pause(attempt: Attempt, topic: Topic) -> float:
     failing = attempt.at - (attempt.failing_since or 0.0)
     if attempt.is_unconfirmed:
-        return UNCONFIRMED_RETRY_FACTOR * max(failing, MIN_RETRY_SECONDS)
+        return min(UNCONFIRMED_RETRY_FACTOR * max(failing, MIN_RETRY_SECONDS), MAX_UNCONFIRMED_RETRY_SECONDS[topic])
     return min(max(failing, MIN_RETRY_SECONDS), MAX_RETRY_SECONDS)

@@ -21,7 +21,6 @@ from fairlead_controller.plan.status.visitor_concerns import (
     list_site_errors,
     list_sites_on_one_node,
 )
-from fairlead_wire.applications.pod_diagnosis import PROBE_FAILED, STARTING
 from fairlead_wire.applications.wording import describe_cause, describe_headline
 from fairlead_wire.protocol.applications import (
     CRON_JOB,
@@ -44,8 +43,8 @@ MAX_READ_FAILURES = 30
 """These take at least five minutes."""
 MIN_QUORUM_NODES = 3
 _DISPLACEMENT_CODES = frozenset(
-    {"node-not-ready", "volume-node-not-ready", "volume-node-cordoned", "pod-terminating", "sandbox-failed"}
-    | {STARTING, PROBE_FAILED}
+    {"node-not-ready", "volume-node-not-ready", "volume-node-cordoned"}
+    | {"pod-terminating", "pod-starting", "sandbox-failed", "probe-failed"}
 )
 """The diagnoses that a drain or a reboot of the pod's node causes, unlike an error such as a missing Secret."""
 _NOTHING_FOUND = "No problem was found. If the site fails, check its DNS record, your firewall and its logs."
@@ -106,7 +105,11 @@ def check_tenant(report: TenantReport) -> Iterator[Concern]:
         CRON_JOB_FAILED: list_cron_job_failures(report.failed_cron_jobs),
         SITE_ON_ONE_NODE: list_sites_on_one_node(report.sites),
     }
-    return (replace(item, code=code) for code, items in (*concerns.items(), *others.items()) for item in items)
+    yield from (replace(item, code=code) for code, items in (*concerns.items(), *others.items()) for item in items)
+    if (unlisted := _count_unlisted_sites(report)) > 0:
+        reason = f"More sites are failing ({unlisted})."
+        cure = "Run `fairlead why` after you have fixed the listed sites."
+        yield count_unlisted(Concern((), OVERFLOW_SUBJECT, reason, cure=cure, code=SITE_DOWN), unlisted)
 
 
 def list_starting_sites(sites: Sequence[AppReport]) -> Iterator[Concern]:
@@ -114,11 +117,15 @@ def list_starting_sites(sites: Sequence[AppReport]) -> Iterator[Concern]:
     return (_build_warning(site) for site in sites if site.awaits_first_pod)
 
 
-def is_cut(report: ApplicationReport) -> bool:
-    """Return whether a report omits failing sites or workloads."""
-    has_all_sites = sum(site.state.is_failing for site in report.sites) >= report.failing_sites
-    workloads = list_unexplained_workloads(report.workloads, report.sites)
-    return not has_all_sites or len(workloads) < report.unexplained_workloads
+def is_cut(report: ApplicationReport | TenantReport) -> bool:
+    """Return whether a report may omit failing sites or workloads. Its lists start with the worst state."""
+    omits_workloads = len(report.workloads) < report.total_unready_workloads
+    ends_with_failure = all(item.state.is_failing for item in report.workloads[-1:])
+    return _count_unlisted_sites(report) > 0 or (omits_workloads and ends_with_failure)
+
+
+def _count_unlisted_sites(report: ApplicationReport | TenantReport) -> int:
+    return report.failing_sites - sum(site.state.is_failing or site.has_server_errors for site in report.sites)
 
 
 def check_summary(facts: ClusterFacts) -> Iterator[Concern]:

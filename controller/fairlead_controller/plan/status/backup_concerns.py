@@ -179,7 +179,7 @@ def check_restore_findings(facts: ClusterFacts) -> Iterator[Concern]:
     phased = facts.cluster.phased
     if phased is not None and awaits_confirmation(facts.cluster):
         for reason, next_step in phased.restore.findings:
-            yield Concern((), RESTORE, reason, cure=next_step, since=phased.phase_started_at)
+            yield Concern((), RESTORE, reason, cure=next_step, since=phased.phase_started_at, identity=reason)
 
 
 def check_restore_confirmed(facts: ClusterFacts) -> Iterator[Concern]:

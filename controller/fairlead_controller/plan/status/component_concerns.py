@@ -50,7 +50,7 @@ def check_unhealthy_components(facts: MemberFacts) -> Iterator[Concern]:
 def check_files(facts: MemberFacts) -> Iterator[Concern]:
     """Report a file that an agent cannot write."""
     for path, error in list_failed_files(facts.observed, facts.assignment):
-        yield Concern((facts.name,), FILES, f"The agent on {facts.name} cannot write {path}: {error}.")
+        yield Concern((facts.name,), FILES, f"The agent on {facts.name} cannot write {path}: {error}.", identity=path)
 
 
 def check_objects(facts: MemberFacts) -> Iterator[Concern]:
@@ -94,6 +94,7 @@ def check_liveness(facts: MemberFacts) -> Iterator[Concern]:
                 cure=f"Run `fairlead docker logs --node {node} fairlead-{item.name}` to find the cause. This warning "
                 "expires an hour after the restart.",
                 since=item.observed_ms / 1000,
+                identity=item.name,
             )
 
 

@@ -113,6 +113,7 @@ def check_lost_writes(facts: FleetFacts) -> Iterator[Concern]:
             f"PostgreSQL has lost the changes from {since} to {until}.",
             cause="The audit log is missing entries that a controller has seen. Revoked access may have returned.",
             cure="Check `fairlead user ls`, `fairlead node token ls` and `fairlead plan`, and repeat the lost changes.",
+            identity=str(since),
         )
 
 
@@ -151,6 +152,7 @@ def check_missing_controllers(facts: FleetFacts) -> Iterator[Concern]:
             f"Controller {controller.name} has stopped reporting to the database.",
             cure="Check its server and its log. If you removed it, this warning expires after 24 hours.",
             since=controller.since,
+            identity=controller.name,
         )
 
 
@@ -181,6 +183,7 @@ def check_names(facts: FleetFacts) -> Iterator[Concern]:
                 f"{count} running controllers have the name {name}.",
                 cause="If one of them fails, it is not reported as missing.",
                 cure="Restart each of them with a different --name.",
+                identity=name,
             )
 
 

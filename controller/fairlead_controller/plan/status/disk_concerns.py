@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.concern import Concern, divide_concern
 from fairlead_controller.model.volume_usage import UsageState, VolumeUsage
 from fairlead_controller.plan.desired.eviction import compute_threshold_bytes
 from fairlead_controller.plan.status.facts import NodeFacts
@@ -88,13 +88,14 @@ def check_volume_sizes(facts: NodeFacts) -> Iterator[Concern]:
             else "Where the size is not enforced, a volume can fill the disk."
             for item in volumes
         )
-        yield Concern(
+        concern = Concern(
             (facts.node.name,),
             DISK,
             f"Volumes on {facts.node.name} exceed or nearly fill the size of their PVCs.",
             f"Over capacity: {_format_volumes(volumes)}. {' '.join(dict.fromkeys(effects))}",
             "Delete unneeded data, or copy the data to larger PVCs. Run `fairlead volume ls` to see all sizes.",
         )
+        yield divide_concern(concern, (item.directory.path for item in volumes))
 
 
 def is_low_on_space(free: int, total: int, percent: int) -> bool:

@@ -89,7 +89,9 @@ def check_lost_images(facts: FleetFacts) -> Iterator[Concern]:
     """Warn while the fleet's registry is being refilled from the nodes, and about the images that remain lost."""
     if facts.is_refilling:
         reason = "The controller is copying lost images from the nodes to the fleet's registry."
-        yield Concern((), LOST_IMAGES, reason, cure="Run `fairlead images ls` to see the progress.")
+        yield Concern(
+            (), LOST_IMAGES, reason, cure="Run `fairlead images ls` to see the progress.", identity="refilling"
+        )
     elif facts.lost_images:
         yield Concern(
             (),

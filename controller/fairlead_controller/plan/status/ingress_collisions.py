@@ -14,4 +14,4 @@ from fairlead_wire.protocol.conditions import INGRESS_COLLISIONS
 def check_collisions(facts: ClusterFacts) -> Iterator[Concern]:
     """Warn about Ingresses that the ingress controller cannot distinguish."""
     for description in find_cluster_condition(facts.state, INGRESS_COLLISIONS).splitlines():
-        yield Concern((), INGRESS_COLLISIONS, description, cure=REMEDY)
+        yield Concern((), INGRESS_COLLISIONS, description, cure=REMEDY, identity=description)

@@ -36,7 +36,7 @@ CONFIRM_REMEDY = "Review the restore with `fairlead fleet show`, then run `fairl
 def check_placement(facts: HealthFacts) -> Iterator[Concern]:
     """Report that the fleet does not have the nodes that a cluster's spec requires."""
     for problem in place_nodes(facts.cluster, facts.state.fleet).problems:
-        yield Concern((), PLACEMENT, f"{problem}.")
+        yield Concern((), PLACEMENT, f"{problem}.", identity=problem.partition(" ")[0])
 
 
 def check_reachable(facts: HealthFacts) -> Iterator[Concern]:
@@ -125,7 +125,7 @@ def check_join_findings(facts: ClusterFacts) -> Iterator[Concern]:
     for node in facts.nodes:
         for error in facts.join_errors.get(node.id, ()):
             reason = f"{error.node} fails the preflight check {error.check}."
-            yield Concern((error.node,), "preflight", reason, error.reason, error.cure)
+            yield Concern((error.node,), "preflight", reason, error.reason, error.cure, identity=error.check)
 
 
 def check_lost_nodes(facts: FleetFacts) -> Iterator[Concern]:

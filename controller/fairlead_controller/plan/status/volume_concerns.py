@@ -11,7 +11,7 @@ from fairlead_controller.model.backups.volumes import (
     VolumeOperation,
     VolumePhase,
 )
-from fairlead_controller.model.concern import Concern
+from fairlead_controller.model.concern import Concern, divide_concern
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.status.backup_concerns import MAX_UNCONFIRMED_SECONDS
 from fairlead_controller.plan.status.facts import ClusterFacts
@@ -57,9 +57,9 @@ def check_cleanup(facts: ClusterFacts) -> Iterator[Concern]:
     """Warn if the data of expired or failed volume backups cannot be deleted from S3."""
     inventory = facts.volumes.inventory
     if failed := [record for record in inventory.repositories if record.needs_cleanup and record.cleanup_error]:
-        claims = join_names(sorted({record.volume.claim for record in failed}))
-        reason = f"Cannot free the S3 space of expired or failed backups of {claims}."
-        yield Concern((), VOLUME_CLEANUP, reason, failed[0].cleanup_error)
+        claims = sorted({record.volume.claim for record in failed})
+        reason = f"Cannot free the S3 space of expired or failed backups of {join_names(claims)}."
+        yield divide_concern(Concern((), VOLUME_CLEANUP, reason, failed[0].cleanup_error), claims)
 
 
 def check_backups(facts: ClusterFacts) -> Iterator[Concern]:

@@ -60,7 +60,7 @@ def check_cas(facts: ClusterFacts) -> Iterator[Concern]:
         if expires_at - facts.now < CA_WARNING_SECONDS:
             reason = f"The {name.noun} of cluster {cluster} {_describe_expiry(expires_at, facts.now)}."
             remedy = f"Run `fairlead cluster certs rotate {cluster} --ca {name}` to replace the CA."
-            yield Concern((), CERTIFICATES, reason, cure=remedy)
+            yield Concern((), CERTIFICATES, reason, cure=remedy, identity=name)
 
 
 def check_certificates(facts: ClusterFacts) -> Iterator[Concern]:
@@ -77,7 +77,7 @@ def check_certificates(facts: ClusterFacts) -> Iterator[Concern]:
                 f"Run `fairlead cluster certs ls {facts.cluster.name}` to list all certificates, and "
                 "`docker logs fairlead-agent` on the node to see why the agent has not renewed them."
             )
-            yield Concern((first.node,), CERTIFICATES, reason, cure=remedy)
+            yield Concern((first.node,), CERTIFICATES, reason, cure=remedy, identity=first.name)
 
 
 def _describe_expiry(expires_at: float, now: float) -> str:
