@@ -210,6 +210,7 @@ def _build_host_parts(
     host = LinuxHost(facts=reader, guard=guard, paths=paths, state=config.state)
     refusal = policy.find_reboot_refusal() if isinstance(policy, NodePolicy) else policy.find_check_refusal()
     boots = BootHistory(config.state / "boots.json", host.read_boot_id)
+    boots.record()  # The server can fail again before the agent has a session.
     rebooter = HostRebooter(
         paths,
         config.state / "last-reboot",

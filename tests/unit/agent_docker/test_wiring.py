@@ -24,3 +24,4 @@ async def test_agent_is_built_with_its_connection_as_a_background_task(tmp_path,
         agent = await build_agent(settings, exit_stack, create_supervisor())
         connect = list_background_tasks(agent)["controller connection"]
     assert (connect.func, connect.args) == (agent.connection.run, (agent.loop,))
+    assert (state / "boots.json").exists()  # The boot is recorded without a session.
