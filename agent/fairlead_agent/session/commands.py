@@ -46,10 +46,13 @@ from fairlead_wire.protocol.assignment_messages import encode_assignment
 from fairlead_wire.protocol.codec import from_message, to_message
 from fairlead_wire.protocol.snapshots import Snapshot
 from fairlead_wire.protocol.verification import RehearsalRequest
+from fairlead_wire.security.channels import MAX_MESSAGE_BYTES
 
 _log = logging.getLogger(__name__)
 T = TypeVar("T")
 Result = session_pb2.InstructionResult
+MAX_RESULT_BYTES = MAX_MESSAGE_BYTES - 1024
+"""A message over gRPC's limit would close the session."""
 _APPLICATION_COMMANDS = ("summarize_applications", "list_pod_sockets", "read_request_counters")
 _REPEATED_COMMANDS = (
     "upgrade_agent",
@@ -152,6 +155,8 @@ class CommandHandlers:
             if kind not in self._handlers:
                 raise HostFailure("the agent does not support this command. Upgrade it to the controller's version")
             result = await self._handlers[kind](command)
+            if (size := result.ByteSize()) > MAX_RESULT_BYTES:
+                raise HostFailure(f"the result has {size} bytes, which is more than the agent can send")
         except (HostFailure, RuntimeFailure) as failure:
             result = Result(error=_format_error(str(failure)))
         except Exception as error:

@@ -7,16 +7,17 @@ import errno
 import hashlib
 import json
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
-from fairlead.agent.v1 import session_pb2, snapshots_pb2
+from fairlead.agent.v1 import applications_pb2, session_pb2, snapshots_pb2
 from fairlead_agent.components.etcd_snapshots import SNAPSHOT_DIRECTORY, EtcdSnapshots
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.paths import HostPaths
 from fairlead_agent.machine.view import PersistentState
 from fairlead_agent.runtime.port import ContainerStatus
+from fairlead_agent.session import application_commands
 from fairlead_agent.session.commands import CommandHandlers, ControllerCommand
 from fairlead_agent.session.relay_targets import AllowedTargets
 from fairlead_controller.plan import paths, ports
@@ -24,6 +25,7 @@ from fairlead_controller.plan.desired import certificates
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_wire.protocol.assignment import FileSpec
+from fairlead_wire.security.channels import MAX_MESSAGE_BYTES
 
 ETCD_LABELS = {"fairlead.component": "etcd", "fairlead.cluster": "lab"}
 STATUS = {"hash": 596151635, "revision": 508, "totalKey": 278, "totalSize": 598016, "version": "3.7.0"}
@@ -235,3 +237,11 @@ async def test_the_text_of_an_unexpected_error_is_only_logged(caplog) -> None:
     handlers = CommandHandlers(volumes=Mock(execute=Mock(side_effect=KeyError("hunter2"))))
     result = await handlers.execute(ControllerCommand(instruction, PersistentState()))
     assert ("KeyError" in result.error, "hunter2" in result.error, "hunter2" in caplog.text) == (True, False, True)
+
+
+async def test_a_result_that_would_close_the_session_is_replaced_by_an_error() -> None:
+    report = applications_pb2.ApplicationReport(similar_names=["x" * MAX_MESSAGE_BYTES])
+    instruction = session_pb2.Instruction(id="1", summarize_applications={})
+    with patch.object(application_commands, "build_report", AsyncMock(return_value=report)):
+        result = await CommandHandlers(apiserver=Mock()).execute(ControllerCommand(instruction, PersistentState()))
+    assert (result.id, bool(result.error), result.ByteSize() < 1000) == ("1", True, True)
