@@ -43,7 +43,12 @@ _MEMBER_FIXES = {
 }
 """The fixes for diagnoses that either a member or a fleet admin may have to resolve."""
 _NODE_NAME = re.compile(r'(?<=\bon )node [^\s,:]+|\b[Nn]ode "[^"]*"')
-_WORD = re.compile(r"(?:\b[Nn]ode )?(?P<name>[\w/-]+(?:\.[\w/-]+)*)")
+_KIND = (
+    r"\b(?:pod|container|image|secret|configmap|key|volume|claim|persistentvolumeclaim|pvc|service|serviceaccount"
+    r"|deployment|(?:stateful|daemon|replica) ?set|job|cronjob|ingress|namespace)s?:? [\"']?"
+)
+"""A name after one of these words is that of a tenant's object, even if a node has the same name."""
+_WORD = re.compile(rf"(?:\bnode |(?P<kind>{_KIND}))?(?P<name>[\w/-]+(?:\.[\w/-]+)*)", re.IGNORECASE)
 """This includes a slash, so that the workload `shop/web` is not taken for the node `web`."""
 _AVAILABLE_NODES = re.compile(r"\d+/\d+ nodes are available")
 _NODE_COUNT = re.compile(r"(?<=[:,] )\d+ ")
@@ -93,7 +98,7 @@ def hide_node_names(text: str, nodes: Collection[str] = ()) -> str:
     text = _NODE_NAME.sub("a node", text)
     if not nodes:
         return text
-    return _WORD.sub(lambda match: "a node" if match["name"] in nodes else match[0], text)
+    return _WORD.sub(lambda match: "a node" if match["name"] in nodes and not match["kind"] else match[0], text)
 
 
 def _choose_member_fix(diagnosis: Diagnosis) -> str:

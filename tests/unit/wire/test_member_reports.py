@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_wire.applications.tenants import ADMIN_FIX, hide_nodes
+from fairlead_wire.applications.tenants import ADMIN_FIX, hide_node_names, hide_nodes
 from fairlead_wire.protocol.applications import AppReport, AppState, Diagnosis
 
 
@@ -49,3 +49,22 @@ def test_a_member_gets_only_a_fix_within_the_tenant(code, fix, is_kept):
 
     assert (diagnosis.fix == fix) == is_kept
     assert hide(code=code, fix=diagnosis.fix) == diagnosis
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "create Pod web-1 in StatefulSet db successful",
+        'MountVolume.SetUp failed for volume "db" : secret "db" not found',
+        'pods "web-1" is forbidden',
+        "Created container: db",
+        'Pulling image "db:18"',
+    ],
+)
+def test_an_object_with_the_name_of_a_node_keeps_its_name(message):
+    assert hide_node_names(f"{message}, says web-1", {"web-1", "db"}) == f"{message}, says a node"
+
+
+@pytest.mark.parametrize("message", ['nodes "db" not found', "Pod x is on node db", 'csinode.storage.k8s.io "db"'])
+def test_a_node_is_hidden_wherever_no_kind_of_object_precedes_it(message):
+    assert "db" not in hide_node_names(message, {"db"})
