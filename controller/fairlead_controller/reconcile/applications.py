@@ -3,8 +3,9 @@
 The summary names one pod behind each site. That pod's node reports its listening ports, until it has the right one.
 An open port is checked again every few minutes, and for `fairlead why NAME`.
 
-The summary also names the Traefik pods and each site's routers. Before the next summary, each pod's node reports its
-request counters. The next summary then includes each site's requests. A node that does not respond is left out.
+The summary also names the Traefik pods and each site's routers. Before each summary of the background loop, each pod's
+node reports its request counters, without the cluster's lock. A refresh for a user therefore never waits for counters.
+Each summary includes each site's requests. A node that does not respond is left out.
 """
 
 from __future__ import annotations
@@ -50,8 +51,6 @@ TIMEOUT_SECONDS = 10.0
 MAX_TIMEOUT_SECONDS = 600.0
 SOCKETS_TIMEOUT_SECONDS = 5.0
 COUNTERS_TIMEOUT_SECONDS = 5.0
-MIN_COUNTERS_INTERVAL_SECONDS = 5.0
-"""Frequent calls of `fairlead why` reuse the counters, which also bounds the number of samples."""
 PORT_RECHECK_SECONDS = 300.0
 """All open ports are checked again together, which takes one command for each node."""
 
@@ -62,7 +61,9 @@ class _Watch:
 
     status: ApplicationStatus = field(default_factory=ApplicationStatus)
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    next_at: float = 0.0
+    recorded_at: float = -inf
+    polled_at: float = -inf
+    is_polling: bool = False
     reporter_id: str = ""
     confirmed: set[PodPort] = field(default_factory=set)
     cleared_at: float = -inf
@@ -74,7 +75,14 @@ class _Watch:
     def record(self, status: ApplicationStatus) -> None:
         """Store the result of an attempt. A canceled attempt does not postpone the next."""
         self.status = status
-        self.next_at = asyncio.get_running_loop().time() + _compute_interval(status)
+        self.recorded_at = asyncio.get_running_loop().time()
+
+    def is_due(self) -> bool:
+        """Return whether the background loop must poll. A user's refresh reads no counters, so it postpones none."""
+        if self.is_polling or self.lock.locked():
+            return False
+        since = self.polled_at if self.ingress_pods else self.recorded_at
+        return since + _compute_interval(self.status) <= asyncio.get_running_loop().time()
 
 
 class ApplicationMonitor:
@@ -106,8 +114,20 @@ class ApplicationMonitor:
                     del self._watches[name]
                 for cluster in clusters:
                     watch = self._watches[cluster.name]
-                    if watch.next_at <= asyncio.get_running_loop().time() and not watch.lock.locked():
-                        tasks.create_task(self.try_refresh(cluster))
+                    if watch.is_due():
+                        tasks.create_task(self.poll(cluster))
+
+    async def poll(self, cluster: Cluster) -> None:
+        """Read a cluster's request counters, and then refresh its summary. A failure is only recorded."""
+        watch = self._watches[cluster.name]
+        watch.is_polling = True
+        try:
+            with suppress(FairleadError):
+                await self._read_counters(cluster, watch)
+            await self.try_refresh(cluster)
+        finally:
+            watch.is_polling = False
+            watch.polled_at = asyncio.get_running_loop().time()
 
     async def try_refresh(self, cluster: Cluster) -> None:
         """Refresh a cluster's summary. A failure is only recorded."""
@@ -142,7 +162,6 @@ class ApplicationMonitor:
         if not reporters and any(node.id in connected for node in control_planes):
             message = "The agents of the control plane nodes are too old to report applications."
             raise Refused(message, "Run `fairlead fleet agents upgrade`.", reason=Reason.AGENT_TOO_OLD)
-        await self._read_counters(watch, capable)
         request = self._add_traffic(replace(request, sockets=watch.sockets), watch)
         report = await self._summarize(reporters, watch, request)
         watch.traffic = site_traffic.add_states(watch.traffic, report.sites, self._clock.now())
@@ -157,15 +176,16 @@ class ApplicationMonitor:
         traffic = site_traffic.list_site_traffic(watch.traffic, now)
         return replace(request, has_traffic=watch.traffic.is_measured(now), traffic=traffic)
 
-    async def _read_counters(self, watch: _Watch, nodes: Mapping[str, Node]) -> None:
-        """Add the counters of the Traefik pods on these nodes to the cluster's history."""
-        if 0 <= self._clock.now() - watch.traffic.read_at < MIN_COUNTERS_INTERVAL_SECONDS:
-            return
-        pods = [
-            pod
-            for pod in watch.ingress_pods
-            if pod.node in nodes and Capability.REQUEST_COUNTERS in nodes[pod.node].facts.capabilities
-        ]
+    async def _read_counters(self, cluster: Cluster, watch: _Watch) -> None:
+        """Add the counters of the Traefik pods on the connected nodes to the cluster's history."""
+        members, _ = await self._store.read(lambda stored: _read_members(stored, cluster.name))
+        connected = self._sessions.get_connected_ids()
+        nodes = {
+            node.name: node
+            for node in members
+            if node.id in connected and Capability.REQUEST_COUNTERS in node.facts.capabilities
+        }
+        pods = [pod for pod in watch.ingress_pods if pod.node in nodes]
         results = await asyncio.gather(*(self._read_pod_counters(nodes[pod.node].id, pod) for pod in pods))
         counters = {pod.uid: result for pod, result in zip(pods, results, strict=True) if result is not None}
         watch.traffic = site_traffic.add_counters(watch.traffic, counters, watch.routers, self._clock.now())

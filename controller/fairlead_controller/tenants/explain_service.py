@@ -27,12 +27,15 @@ from fairlead_controller.tenants.applications import list_problems, require_tena
 from fairlead_controller.tenants.decisions.object_rows import CRON_JOB, WorkloadRow
 from fairlead_controller.tenants.live_objects import TenantObjects
 from fairlead_wire.applications.certificates import list_covering_names
+from fairlead_wire.applications.objects import WorkloadKey
+from fairlead_wire.applications.workloads import explain_zero_pods
 from fairlead_wire.display.fleet_summary import format_count
 from fairlead_wire.errors import Invalid, Missing, Refused, Unreachable
-from fairlead_wire.protocol.applications import AppReport, TenantReport
+from fairlead_wire.protocol.applications import AppReport, AppState, TenantReport
 from fairlead_wire.security.identity import TenantScope
 
 PAUSE_SECONDS = 2.0
+NOT_CHECKED = "not-checked"
 _OUTDATED = "The cluster did not respond to the latest check, so this result may be outdated."
 
 
@@ -84,10 +87,10 @@ class MemberExplainService:
             return [explain_application(scope.cluster, site)]
         if unready := [item for item in (*report.workloads, *report.failed_cron_jobs) if _has_name(item, name)]:
             return [explain_application(scope.cluster, item) for item in unready]
-        # The report omits the workloads that are ready.
+        # The report omits the workloads that are ready or stopped, and those that exceed its limits.
         workloads = (await self._objects.list_workloads(scope)).items
         if matches := [row for row in workloads if _has_name(row, name)]:
-            return [_explain_ready_workload(scope.cluster, row) for row in matches]
+            return [_explain_unlisted_workload(scope.cluster, report, row) for row in matches]
         raise _build_unknown_name_error(scope, report, name, [*sites, *(row.name for row in workloads)])
 
 
@@ -103,11 +106,23 @@ def _explain_tenant(scope: TenantScope, report: TenantReport) -> list[Explanatio
     return [Explanation(scope.cluster, (Fact(f"No problem was found in {counts} of tenant {scope.name}"),), well=True)]
 
 
-def _explain_ready_workload(cluster: str, row: WorkloadRow) -> Explanation:
+def _explain_unlisted_workload(cluster: str, tenant: TenantReport, row: WorkloadRow) -> Explanation:
+    """Explain a workload that the report omits. The omission proves its health only if the list is complete."""
     report = AppReport(row.kind, row.name, ready_pods=row.ready_pods, desired_pods=row.desired_pods)
+    namespace, _, name = row.name.partition("/")
     if row.kind == CRON_JOB:
-        return Explanation(cluster, (Fact(f"No problem was found in {report.title}"),), well=True)
-    return explain_application(cluster, report)
+        if tenant.has_all_failed_cron_jobs:
+            return Explanation(cluster, (Fact(f"No problem was found in {report.title}"),), well=True)
+        fact = f"The runs of {report.title} were not checked"
+    elif not row.desired_pods:
+        diagnosis = explain_zero_pods(WorkloadKey(namespace, name, row.kind), has_controller=True)
+        return explain_application(cluster, replace(report, state=AppState.STOPPED, diagnosis=diagnosis))
+    elif row.ready_pods >= row.desired_pods and len(tenant.workloads) >= tenant.total_unready_workloads:
+        return explain_application(cluster, report)
+    else:
+        fact = f"{report.title} has {row.ready_pods} of {row.desired_pods} pods ready, but its pods were not checked"
+    fix = f"Run `kubectl -n {namespace} describe {row.kind.lower()} {name}`."
+    return Explanation(cluster, (Fact(fact, component=NOT_CHECKED),), fix, well=True)
 
 
 def _build_unknown_name_error(scope: TenantScope, report: TenantReport, name: str, own: Sequence[str]) -> Missing:

@@ -1,7 +1,8 @@
-"""Decides whether the latest finished run of a CronJob failed. A run that is still active changes nothing."""
+"""Decides whether the latest finished run of a CronJob failed, or an active run cannot start."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from fairlead_wire.applications.fields import (
@@ -33,11 +34,12 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class CronJob:
-    """A CronJob, with the Unix time of its last success and its latest finished run."""
+    """A CronJob, with the Unix time of its last success, its latest finished run and its active Jobs."""
 
     is_suspended: bool
     succeeded_at: float
     run: Run | None
+    active_jobs: tuple[str, ...] = ()
 
 
 def read_cron_job(document: Document) -> CronJob:
@@ -54,7 +56,7 @@ def read_cron_job(document: Document) -> CronJob:
 
 
 def add_job(cron_job: CronJob, job: Document) -> CronJob:
-    """Return the CronJob with one of its Jobs as the latest run, if that Job has finished and is the newest."""
+    """Return the CronJob with one of its Jobs: as an active Job, or as the latest run if that Job is the newest."""
     status = job.get("status")
     failed = find_condition(status, "Failed")
     run = Run(get_key(job)[1], get_creation_time(job))
@@ -62,17 +64,22 @@ def add_job(cron_job: CronJob, job: Document) -> CronJob:
         failure = clean_text(failed.get("message") or failed.get("reason")) or "no reason is recorded"
         run = replace(run, failure=failure, failed_at=get_time(failed, "lastTransitionTime"))
     elif find_condition(status, "Complete").get("status") != "True":
-        return cron_job
+        return replace(cron_job, active_jobs=(*cron_job.active_jobs, run.name))
     is_newest = cron_job.run is None or cron_job.run.created_at <= run.created_at
     return replace(cron_job, run=run) if is_newest else cron_job
 
 
-def assess_cron_job(key: Key, cron_job: CronJob) -> AppReport:
-    """Return the state of a CronJob. It is down from a failed run until a later run succeeds."""
+def assess_cron_job(key: Key, cron_job: CronJob, stuck_jobs: Mapping[Key, Diagnosis]) -> AppReport:
+    """Return the state of a CronJob. It is down from a failed run until a success, and while a Job is stuck."""
     namespace, name = key
     report = AppReport(CRON_JOB, f"{namespace}/{name}")
     if cron_job.is_suspended:
         return replace(report, state=AppState.STOPPED)
+    for job in cron_job.active_jobs:
+        if cause := stuck_jobs.get((namespace, job)):
+            fix = f"{cause.fix} If you change the CronJob, also run `kubectl -n {namespace} delete job {job}`."
+            diagnosis = replace(cause.add_effect(f"its Job {namespace}/{job} cannot start"), fix=fix)
+            return replace(report, state=AppState.DOWN, diagnosis=diagnosis)
     run = cron_job.run
     if run is None or not run.failure or run.created_at < cron_job.succeeded_at:
         return report

@@ -54,7 +54,7 @@ class WorkloadKey(NamedTuple):
 class Pod:
     """A pod that has not finished. `trouble` is None if it is ready. `ports` has the declared TCP ports by name.
 
-    `placement` is None if a volume or an affinity can tie the pod to its node.
+    `placement` is None if a volume or an affinity can tie the pod to its node. `job` is the name of its Job, if any.
     """
 
     key: Key
@@ -68,6 +68,7 @@ class Pod:
     has_plain_network: bool
     trouble: PodTrouble | None
     placement: Placement | None = None
+    job: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,6 +196,7 @@ def read_pod(pod: Document, now: float) -> Pod | None:
         if port.get("protocol", "TCP") == "TCP"
     }
     has_proxy = any(container["name"] in _PROXIES for container in containers)
+    controller = get_controller(pod)
     return Pod(
         key,
         pod["metadata"].get("uid", ""),
@@ -207,6 +209,7 @@ def read_pod(pod: Document, now: float) -> Pod | None:
         not (has_proxy or spec.get("hostNetwork") or spec.get("runtimeClassName")),
         read_trouble(pod, now),
         read_placement(spec),
+        controller["name"] if controller.get("kind") == "Job" else "",
     )
 
 

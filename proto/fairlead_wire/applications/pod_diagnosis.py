@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from math import inf
 
+from fairlead_wire.applications.fields import Key
 from fairlead_wire.applications.objects import ClusterObjects, Pod
 from fairlead_wire.applications.pod_status import MIN_CRASHES, PodPhase, PodTrouble
 from fairlead_wire.applications.scheduling import (
@@ -31,6 +32,13 @@ _MISSING_DIRECTORY = re.compile(r'NewMounter initialization failed for volume "(
 """The kubelet's event for a local volume without its directory. The end of a long message is cut off."""
 _PHASES_AFTER_SCHEDULING = (PodPhase.CREATING, PodPhase.INITIALIZING, PodPhase.CRASHING, PodPhase.NOT_READY)
 """The phases of a pod that cannot mount a volume. After a reboot, its containers still show their last exit."""
+_PHASES_BEFORE_START = (
+    PodPhase.UNSCHEDULED,
+    PodPhase.PULL_FAILED,
+    PodPhase.CONFIG_FAILED,
+    PodPhase.CREATING,
+    PodPhase.INITIALIZING,
+)
 _SELF_UPDATING_KINDS = ("Deployment", "DaemonSet")
 """These workloads replace a broken pod when their template changes. A StatefulSet waits until the pod is ready."""
 _SCHEDULING_FIXES = {
@@ -90,6 +98,17 @@ def diagnose_pod(pod: Pod, trouble: PodTrouble, objects: ClusterObjects) -> Diag
     if event.startswith(_MOUNT_EVENTS) and trouble.phase in _PHASES_AFTER_SCHEDULING:
         return _diagnose_mount(unready)
     return _DIAGNOSE_BY_PHASE[trouble.phase](unready)
+
+
+def diagnose_stuck_jobs(objects: ClusterObjects, now: float) -> dict[Key, Diagnosis]:
+    """Return the overdue error of each Job whose pod cannot start. Kubernetes does not fail such a Job."""
+    stuck = {}
+    for pod in objects.pods:
+        if pod.job and pod.trouble and pod.trouble.phase in _PHASES_BEFORE_START:
+            diagnosis = diagnose_pod(pod, pod.trouble, objects)
+            if diagnosis.code != STARTING and diagnosis.due_at <= now:
+                stuck[pod.key[0], pod.job] = diagnosis
+    return stuck
 
 
 def _diagnose_unready_node(unready: _UnreadyPod) -> Diagnosis:

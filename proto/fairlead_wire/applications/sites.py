@@ -92,12 +92,13 @@ class SiteAssessor:
         return replace(report, colocated_workload=min(map(str, sole & self._colocated), default=""))
 
     def _sum_traffic(self, host: str, links: Sequence[_Link]) -> Traffic:
-        """Return the requests of a site's routes. Only the add-on's Traefik is measured."""
+        """Return the requests of a site's routes. An unmeasured namespace does not hide the failure of another."""
         namespaces = {link.route.key[0] for link in links if not self._has_other_controller(link.route)}
-        if not (self._request.has_traffic and namespaces):
-            return Traffic()
         parts = [self._traffic.get((host, namespace), Traffic()) for namespace in namespaces]
         since = min((part.failing_since for part in parts if part.failing_since), default=0.0)
+        is_complete = bool(parts) and all(part.is_measured for part in parts)
+        if not (is_complete or since):
+            return Traffic()
         return Traffic(True, sum(part.requests for part in parts), sum(part.errors for part in parts), since)
 
     def _decide_state(self, problems: Sequence[Diagnosis], is_served: bool) -> tuple[AppState, Diagnosis]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
@@ -10,7 +11,7 @@ from typing import TypeVar
 from fairlead_wire.applications.certificates import list_covering_names
 from fairlead_wire.applications.cron_jobs import assess_cron_job
 from fairlead_wire.applications.objects import ClusterObjects
-from fairlead_wire.applications.pod_diagnosis import FAILURE_SECONDS
+from fairlead_wire.applications.pod_diagnosis import FAILURE_SECONDS, diagnose_stuck_jobs
 from fairlead_wire.applications.routers import list_site_routers
 from fairlead_wire.applications.sites import SiteAssessor
 from fairlead_wire.applications.tenants import hide_nodes, split_objects
@@ -22,8 +23,11 @@ from fairlead_wire.protocol.applications import (
     AppState,
     Diagnosis,
     IngressPod,
+    SiteRouters,
+    SiteTraffic,
     SummaryRequest,
     TenantReport,
+    Traffic,
     list_unexplained_workloads,
 )
 from fairlead_wire.protocol.cni import INGRESS_METRICS_PORT
@@ -43,14 +47,22 @@ _STATES = tuple(AppState)
 
 def summarize_applications(objects: ClusterObjects, request: SummaryRequest, now: float) -> ApplicationReport:
     """Return the state of every site and workload at the Unix time `now`, limited to the worst of each."""
+    ingress_pods = _list_metered_pods(objects)
+    routers = _select_fairly(list_site_routers(objects.routes)) if ingress_pods or request.has_traffic else ()
+    request = replace(request, traffic=_list_measured_traffic(request, routers))
+    tenants = tuple(_summarize_tenants(objects, request, now)) if request.tenants else ()
+    return replace(_summarize(objects, request, now), tenants=tenants, ingress_pods=ingress_pods, site_routers=routers)
+
+
+def _summarize(objects: ClusterObjects, request: SummaryRequest, now: float) -> ApplicationReport:
+    """Return the parts of a report that a cluster and a tenant have in common."""
     workloads = assess_workloads(objects, now)
     assessor = SiteAssessor(objects, workloads, request, now)
     sites = [assessor.assess(host) for host in assessor.rules]
-    cron_jobs = [assess_cron_job(*item) for item in objects.cron_jobs.items()]
+    cron_jobs = _assess_cron_jobs(objects, now)
     unready = [report for report in workloads.values() if report.state not in (AppState.UP, AppState.STOPPED)]
     targets = dict.fromkeys(backend.target for backend in assessor.tracer.results.values() if backend.target)
     focused, similar_names = _search(request.focus, assessor, [*workloads.values(), *cron_jobs])
-    ingress_pods = _list_metered_pods(objects)
     load_balancers = list(_list_pending_load_balancers(objects, request, now))
     return ApplicationReport(
         sites=_select_worst(sites),
@@ -68,16 +80,38 @@ def summarize_applications(objects: ClusterObjects, request: SummaryRequest, now
         degraded_sites=sum(site.state is AppState.DEGRADED for site in sites),
         unexplained_workloads=len(list_unexplained_workloads(unready, sites)),
         pending_load_balancers=len(load_balancers),
-        tenants=tuple(_summarize_tenants(objects, request, now)) if request.tenants else (),
         failed_cron_jobs=_select_worst(report for report in cron_jobs if report.state.is_failing),
-        ingress_pods=ingress_pods,
-        site_routers=_limit_size(list_site_routers(objects.routes), MAX_LIST_BYTES) if ingress_pods else (),
     )
 
 
+def _assess_cron_jobs(objects: ClusterObjects, now: float) -> list[AppReport]:
+    stuck_jobs = diagnose_stuck_jobs(objects, now)
+    return [assess_cron_job(key, cron_job, stuck_jobs) for key, cron_job in objects.cron_jobs.items()]
+
+
 def _list_metered_pods(objects: ClusterObjects) -> tuple[IngressPod, ...]:
-    pods = (pod for pod in objects.ingress_pods if pod.address and INGRESS_METRICS_PORT in pod.ports.values())
+    ready = (pod for pod in objects.ingress_pods if pod.address and pod.trouble is None)
+    pods = (pod for pod in ready if INGRESS_METRICS_PORT in pod.ports.values())
     return tuple(IngressPod(pod.uid, pod.node, pod.address) for pod in pods)[:MAX_TARGETS]
+
+
+def _select_fairly(sites: Iterable[SiteRouters]) -> tuple[SiteRouters, ...]:
+    """Return the sites that fit in one list. Only a namespace that needs more than an equal part loses any."""
+    used: Counter[str] = Counter()
+    turns: dict[SiteRouters, int] = {}
+    for site in sorted(sites, key=_estimate_size):
+        used[site.namespace] += _estimate_size(site)
+        turns[site] = used[site.namespace]
+    return _limit_size(sorted(turns, key=turns.__getitem__), MAX_LIST_BYTES)
+
+
+def _list_measured_traffic(request: SummaryRequest, sites: Iterable[SiteRouters]) -> tuple[SiteTraffic, ...]:
+    """Return the requests of each site whose routers are reported, even if it had none. Other sites get no entry."""
+    if not request.has_traffic:
+        return ()
+    known = {(item.host, item.namespace): item for item in request.traffic}
+    keys = ((site.host, site.namespace) for site in sites)
+    return tuple(known.get(key) or SiteTraffic(*key, Traffic(is_measured=True)) for key in keys)
 
 
 def _summarize_tenants(objects: ClusterObjects, request: SummaryRequest, now: float) -> Iterator[TenantReport]:
@@ -91,7 +125,10 @@ def _summarize_tenants(objects: ClusterObjects, request: SummaryRequest, now: fl
         cron_jobs = {key: item for key, item in objects.cron_jobs.items() if key[0] in tenant.namespaces}
         traffic = tuple(item for item in request.traffic if item.namespace in tenant.namespaces)
         own_request = replace(request, focus="", tenants=(), traffic=traffic)
-        report = summarize_applications(replace(parts[tenant.name], cron_jobs=cron_jobs), own_request, now)
+        own_objects = replace(parts[tenant.name], cron_jobs=cron_jobs)
+        report = _summarize(own_objects, own_request, now)
+        failed_cron_jobs = select(report.failed_cron_jobs)
+        total_failed = sum(item.state.is_failing for item in _assess_cron_jobs(own_objects, now))
         yield TenantReport(
             tenant.name,
             select(report.sites),
@@ -100,7 +137,8 @@ def _summarize_tenants(objects: ClusterObjects, request: SummaryRequest, now: fl
             report.failing_sites,
             report.total_workloads,
             report.total_unready_workloads,
-            select(report.failed_cron_jobs),
+            failed_cron_jobs,
+            has_all_failed_cron_jobs=len(failed_cron_jobs) == total_failed,
         )
 
 
@@ -122,14 +160,19 @@ def _rank(report: AppReport) -> tuple[bool, bool, bool, int, str, str]:
 
 
 def _limit_size(items: Iterable[T], max_bytes: int) -> tuple[T, ...]:
-    """Return the first items that fit, and at least one. An item's `repr` is longer than its message."""
+    """Return the items in their order, without each one that no longer fits."""
     kept: list[T] = []
     for item in items:
-        max_bytes -= len(repr(item).encode())
-        if max_bytes < 0 and kept:
-            break
-        kept.append(item)
+        size = _estimate_size(item)
+        if size <= max_bytes:
+            max_bytes -= size
+            kept.append(item)
     return tuple(kept)
+
+
+def _estimate_size(item: object) -> int:
+    """Return the bytes of an item's `repr`, which is longer than its message."""
+    return len(repr(item).encode())
 
 
 def _search(

@@ -37,7 +37,7 @@ def _assess_workload(key: WorkloadKey, pods: Sequence[Pod], objects: ClusterObje
     ready = sum(pod.trouble is None for pod in pods)
     report = AppReport(key.kind, f"{key.namespace}/{key.name}", AppState.UP, ready, desired)
     if not desired:
-        return replace(report, state=AppState.STOPPED, diagnosis=_explain_zero_pods(key, controller))
+        return replace(report, state=AppState.STOPPED, diagnosis=explain_zero_pods(key, controller is not None))
     pods = _omit_replaced_pods(pods, desired)
     problems = _adjust_deadlines(_list_problems(key, controller, pods, objects), controller, pods)
     if not problems and ready >= desired:
@@ -92,8 +92,9 @@ def _choose_problem(problems: Sequence[Diagnosis], now: float) -> Diagnosis:
     return min(problems, key=lambda item: (item.due_at > now, _rank(item), item.due_at, item.facts))
 
 
-def _explain_zero_pods(key: WorkloadKey, controller: Controller | None) -> Diagnosis:
-    if controller is None:
+def explain_zero_pods(key: WorkloadKey, has_controller: bool) -> Diagnosis:
+    """Return the diagnosis of a workload that is scaled to zero."""
+    if not has_controller:
         fix = ""
     elif key.kind == "DaemonSet":
         fix = "Correct its nodeSelector or its tolerations."

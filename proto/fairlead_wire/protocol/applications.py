@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -12,6 +13,7 @@ TRAFFIC_MINUTES = 5
 """The period of a site's recent requests."""
 ANY_HOST = "*"
 """The name of the site whose routes have no hostname."""
+_GATEWAY = re.compile(r"-gw(?=-)")
 
 
 class AppState(StrEnum):
@@ -179,6 +181,7 @@ class TenantReport:
     total_workloads: int = 0
     total_unready_workloads: int = 0
     failed_cron_jobs: tuple[AppReport, ...] = ()
+    has_all_failed_cron_jobs: bool = False
 
 
 @dataclass(frozen=True)
@@ -204,6 +207,15 @@ class ApplicationReport:
     failed_cron_jobs: tuple[AppReport, ...] = ()
     ingress_pods: tuple[IngressPod, ...] = ()
     site_routers: tuple[SiteRouters, ...] = ()
+
+
+def list_router_keys(router: str) -> list[str]:
+    """Return the names under which a site can list a router, longest first.
+
+    The name of an HTTPRoute's router continues with its Gateway and its rule.
+    """
+    matches = [*_GATEWAY.finditer(router)] if router.startswith("httproute-") else []
+    return [router, *(router[: match.end()] for match in reversed(matches))]
 
 
 def list_unexplained_workloads(workloads: Iterable[AppReport], sites: Iterable[AppReport]) -> list[AppReport]:

@@ -71,7 +71,7 @@ class Lab:
         """Do what the controller's background worker does at each interval."""
         [cluster] = self.beside.store(lambda stored: stored.clusters.all())
         for _ in range(times):
-            self.beside.do(self.beside.server.deps.applications.try_refresh(cluster))
+            self.beside.do(self.beside.server.deps.applications.poll(cluster))
 
     def read(self, *arguments):
         result = self.fairlead(*arguments, "-o", "json")
@@ -374,6 +374,37 @@ def test_the_errors_of_a_site_that_is_down_cause_no_second_warning_during_or_aft
     assert lab.list_warnings() == []
     visitors.visit(0, 0)
     assert lab.list_warnings() == []
+
+
+def test_status_and_why_do_not_wait_for_counters(lab):
+    lab.create().deploy(build_metered_traefik())
+    lab.refresh()
+    lab.beside.server.deps.applications._clock = replace(lab.beside.server.clock, now=lambda: time.time() + 60)
+    lab.agents[0].commands.clear()
+    lab.read_summary()
+    lab.explain(HOST)
+    assert "read_request_counters" not in lab.agents[0].commands
+
+
+def test_frequent_refreshes_do_not_postpone_the_counters(lab, beside, monkeypatch):
+    monkeypatch.setattr(applications, "TICK_SECONDS", 0.01)
+    monkeypatch.setattr(applications, "INTERVAL_SECONDS", 0.5)
+    lab.create().deploy(build_metered_traefik())
+    monitor = beside.server.deps.applications
+    [cluster] = beside.store(lambda stored: stored.clusters.all())
+
+    async def refresh_until_measured():
+        for _ in range(200):
+            if (await monitor.refresh(cluster)).sites[0].traffic.is_measured:
+                return True
+            await asyncio.sleep(0.05)
+        return False
+
+    worker = beside.begin(monitor.run())
+    try:
+        assert beside.do(refresh_until_measured())
+    finally:
+        worker.cancel()
 
 
 def test_an_agent_that_cannot_read_counters_is_not_asked(lab, monkeypatch):

@@ -15,13 +15,15 @@ from fairlead.api.v1 import docker_pb2
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.tenants import explain_service, live_objects
 from fairlead_controller.web import member_pages
-from fairlead_testing.applications.objects import HOST, build_ingress, build_node, build_workload
+from fairlead_testing.applications import agent
+from fairlead_testing.applications.objects import HOST, build_cron_job, build_ingress, build_node, build_workload
 from fairlead_testing.applications.pods import build_object, build_pod, crashing, mark_unready
 from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
 from fairlead_testing.controller.tenant_lab import NEIGHBOR, SHOP, Browser, Lab
 from fairlead_testing.controller.tenant_world import FLEET_DETAILS, TenantWorld
 from fairlead_testing.docker_cli.scripted_agent import add_docker_agent
 from fairlead_testing.docker_cli.scripted_responses import build_endless_log_handler
+from fairlead_wire.applications import summary
 from fairlead_wire.applications.tenants import ADMIN_FIX
 from fairlead_wire.errors import Missing
 from fairlead_wire.security.identity import Role
@@ -129,6 +131,42 @@ def test_why_shows_a_member_a_repair_at_once(lab):
 
     for name in ("", HOST, "shop/web", "shop-staging/db"):
         assert [(item["well"], item["code"]) for item in lab.read(f"why {name}", "member")] == [(True, "")], name
+
+
+def test_why_tells_a_member_that_a_workload_is_scaled_to_zero(lab):
+    lab.agent.objects["deployments"][0] |= {"spec": {"replicas": 0}, "status": {}}
+    lab.deploy(build_workload(0))
+
+    [workload] = lab.read("why shop/web", "member")
+
+    assert (get_cause(workload), workload["cure"]) == ("scaled-to-zero", lab.read("why shop/web")[0]["cure"])
+
+
+@pytest.mark.parametrize("ready_pods", [0, 1])
+def test_a_workload_that_is_cut_from_the_report_is_not_called_ready(lab, monkeypatch, ready_pods):
+    monkeypatch.setattr(summary, "MAX_TENANT_REPORTS", 1)
+    lab.agent.objects["deployments"][0]["status"] = {"readyReplicas": ready_pods}
+    lab.deploy(build_pod(crashing(), app="shop/api"), build_pod(crashing()))
+
+    assert get_cause(lab.read("why shop/web", "member")[0]) == "not-checked"
+
+
+def test_a_cron_job_is_not_called_healthy_if_the_agent_is_too_old_to_check_it(lab, monkeypatch):
+    async def build_old_report(*arguments):
+        report = await build_report(*arguments)
+        for tenant in report.tenants:
+            for field, _ in tenant.ListFields():
+                if field.number > 7:
+                    tenant.ClearField(field.name)
+        return report
+
+    build_report = agent.build_report
+    lab.agent.objects["cronjobs"] = [build_cron_job()]
+    lab.deploy(build_cron_job())
+    assert get_cause(lab.read("why dump", "member")[0]) == ""
+
+    monkeypatch.setattr(agent, "build_report", build_old_report)
+    assert get_cause(lab.read("why dump", "member")[0]) == "not-checked"
 
 
 def test_why_has_one_error_for_every_name_outside_the_tenant(lab):

@@ -3,7 +3,7 @@
 import pytest
 
 from fairlead_controller.plan.status.site_traffic import (
-    HISTORY_SECONDS,
+    BURST_HISTORY_SECONDS,
     RouterIndex,
     TrafficHistory,
     add_counters,
@@ -80,7 +80,7 @@ def test_traffic_becomes_unknown_and_is_forgotten_while_no_pod_responds():
     rounds = Rounds()
     rounds.visit((10, 10))
     assert rounds.history.is_measured(rounds.now)
-    rounds.seconds = HISTORY_SECONDS
+    rounds.seconds = BURST_HISTORY_SECONDS
     rounds.read()
     assert (rounds.history.is_measured(rounds.now), rounds.history.samples) == (False, {})
 

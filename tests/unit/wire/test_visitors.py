@@ -19,8 +19,17 @@ from fairlead_testing.applications.objects import (
     build_site,
     build_workload,
 )
-from fairlead_testing.applications.pods import NOW, build_pod, crashing, format_age, running, waiting
-from fairlead_wire.applications import summary
+from fairlead_testing.applications.pods import (
+    NOW,
+    build_object,
+    build_pod,
+    build_unscheduled_pod,
+    crashing,
+    format_age,
+    running,
+    waiting,
+)
+from fairlead_wire.applications import routers, summary
 from fairlead_wire.applications.reading import read_objects
 from fairlead_wire.applications.routers import parse_counters
 from fairlead_wire.protocol.applications import RouterCounter, SiteTraffic, SummaryRequest, TenantNamespaces, Traffic
@@ -176,3 +185,91 @@ async def test_long_messages_shorten_a_list(monkeypatch):
     report = await summarize(*(build_pod(status, app=f"shop/worker-{number}") for number in range(100)))
     assert 10_000 < to_message(report, applications_pb2.ApplicationReport).ByteSize() < 30_000
     assert report.total_unready_workloads == 100
+
+
+async def test_an_item_that_exceeds_the_size_of_a_list_is_omitted(monkeypatch):
+    monkeypatch.setattr(summary, "MAX_LIST_BYTES", 1500)
+    pods = [build_pod(waiting("ErrImagePull", "\N{GRINNING FACE}" * 1000), app="shop/a"), build_pod(crashing())]
+    assert [item.name for item in (await summarize(*pods)).workloads] == ["shop/web"]
+
+
+def build_long_ingress(key, host, paths):
+    ingress = build_ingress(key, host)
+    http = ingress["spec"]["rules"][0]["http"]
+    http["paths"] = [http["paths"][0] | {"path": f"/{number}"} for number in range(paths)]
+    return ingress
+
+
+def list_measured(report):
+    return {site.name for site in report.sites if site.traffic.is_measured}
+
+
+async def test_a_site_with_too_many_routers_is_not_measured():
+    report = await summarize(build_metered_traefik(), build_long_ingress("blog/a", "a.test", 5000), has_traffic=True)
+    assert {site.host for site in report.site_routers} == list_measured(report) == {HOST}
+
+
+async def test_one_namespace_cannot_displace_the_routers_of_another(monkeypatch):
+    monkeypatch.setattr(summary, "MAX_LIST_BYTES", 40_000)
+    blogs = [build_long_ingress(f"blog/a{number}", f"a{number}.test", 50) for number in range(20)]
+    report = await summarize(build_metered_traefik(), build_long_ingress("shop/b", HOST, 100), *blogs, has_traffic=True)
+    listed = {site.host for site in report.site_routers}
+    shop, blog = report.tenants
+    assert 5 < len(listed) < 21
+    assert (list_measured(report), list_measured(shop), list_measured(blog)) == (listed, {HOST}, listed - {HOST})
+
+
+def test_too_many_counters_are_an_error_instead_of_a_partial_result(monkeypatch):
+    monkeypatch.setattr(routers, "MAX_COUNTERS_BYTES", 100)
+    line = 'traefik_router_requests_total{{code="200",router="web-{}@kubernetes"}} 1'
+    with pytest.raises(ValueError, match="routers"):
+        parse_counters(line.format(number).encode() for number in range(100))
+
+
+def build_named_route(key, host, has_backend=True):
+    route = build_http_route()
+    spec = route["spec"] | {"hostnames": [host]} | ({} if has_backend else {"rules": []})
+    return build_object("HTTPRoute", key, spec=spec, status=route["status"])
+
+
+@pytest.mark.parametrize("has_backend", [True, False])
+@pytest.mark.parametrize(("other", "is_measured"), [("eu-web", False), ("eu-web-gw", False), ("eu-web-2", True)])
+async def test_a_site_is_not_measured_if_its_router_can_be_another_namespaces(other, is_measured, has_backend):
+    report = await summarize(
+        build_metered_traefik(),
+        build_named_route("shop-eu/web", "eu.test"),
+        build_named_route(f"shop/{other}", "other.test", has_backend),
+        tenants=(TenantNamespaces("shop-eu", ("shop-eu",)),),
+        has_traffic=True,
+        traffic=(SiteTraffic("eu.test", "shop-eu", Traffic(True, 10, 9, NOW)),),
+    )
+    sites = RouterIndex(report.site_routers).find_sites("httproute-shop-eu-web-gw-gw-system-main-ep-web-0")
+    assert sites == ([("eu.test", "shop-eu")] if is_measured else [])
+    assert report.tenants[0].sites[0].traffic == (Traffic(True, 10, 9, NOW) if is_measured else Traffic())
+
+
+@pytest.mark.parametrize("options", [{"status": running(600, ready=False)}, {"deleted": 5}])
+async def test_the_counters_of_an_unready_or_terminating_pod_are_not_read(options):
+    container = build_metered_traefik()["spec"]["containers"][0]
+    app = f"{build_metered_traefik()['metadata']['namespace']}/traefik"
+    pod = build_pod(app=app, kind="DaemonSet", node="lab-2", suffix="b", container=container, **options)
+    assert [item.node for item in (await summarize(build_metered_traefik(), pod)).ingress_pods] == ["lab-1"]
+
+
+RUN = {"app": "shop/dump-900", "kind": "Job", "restartPolicy": "Never"}
+RUNS = {
+    "pull": (["image-pull-failed"], build_pod(waiting("ImagePullBackOff"), 900, **RUN)),
+    "configuration": (["container-config-invalid"], build_pod(waiting("CreateContainerConfigError"), 900, **RUN)),
+    "scheduling": (["unschedulable"], build_unscheduled_pod("1 Insufficient cpu", 900, **RUN)),
+    "not overdue": ([], build_pod(waiting("ImagePullBackOff"), 10, **RUN)),
+    "running": ([], build_pod(running(900, ready=False), 900, **RUN)),
+    "initializing": ([], build_pod(waiting("PodInitializing"), 900, init=running(900, ready=False), **RUN)),
+    "another Job": ([], build_pod(waiting("ImagePullBackOff"), 900, **RUN | {"app": "blog/dump-900"})),
+}
+
+
+@pytest.mark.parametrize(("codes", "pod"), RUNS.values(), ids=RUNS)
+async def test_a_cron_job_fails_if_its_active_run_cannot_start(codes, pod):
+    report = await summarize(build_cron_job(status={**SCHEDULED, "active": [{}]}), build_job("", 900), pod)
+    for failed in (report.failed_cron_jobs, report.tenants[0].failed_cron_jobs):
+        assert [item.diagnosis.code for item in failed] == codes

@@ -10,7 +10,6 @@ Repeated bursts in which most requests fail add up over an hour. Each further bu
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -25,6 +24,7 @@ from fairlead_wire.protocol.applications import (
     SiteRouters,
     SiteTraffic,
     Traffic,
+    list_router_keys,
 )
 
 HISTORY_SECONDS = 900.0
@@ -37,7 +37,6 @@ BURST_HISTORY_SECONDS = 3_600.0
 BURST_TOTAL_SECONDS = 150.0
 BURST_ECHO_SECONDS = 100.0
 """A burst counts for this long after its end, which outlasts the delay of a notification."""
-_GATEWAY = re.compile(r"-gw(?=-)")
 
 Site = tuple[str, str]
 """A hostname, and the namespace of its routes."""
@@ -55,11 +54,8 @@ class RouterIndex:
                 self._sites[router].append((site.host, site.namespace))
 
     def find_sites(self, router: str) -> list[Site]:
-        """Return the sites that a router serves. A name that fits several namespaces counts for none of them."""
-        # The name of an HTTPRoute's router continues with its Gateway.
-        names = [router, *(router[: match.end()] for match in reversed([*_GATEWAY.finditer(router)]))]
-        sites = next((self._sites[name] for name in names if name in self._sites), [])
-        return sites if len({namespace for _, namespace in sites}) == 1 else []
+        """Return the sites that a router serves."""
+        return next((self._sites[key] for key in list_router_keys(router) if key in self._sites), [])
 
 
 class Sample(NamedTuple):

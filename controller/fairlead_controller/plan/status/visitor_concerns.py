@@ -29,7 +29,7 @@ def check_site_errors(facts: ClusterFacts) -> Iterator[Concern]:
 
 
 def check_cron_jobs(facts: ClusterFacts) -> Iterator[Concern]:
-    """Warn about each CronJob whose latest finished run failed, unless it is suspended."""
+    """Warn about each CronJob whose latest run failed or cannot start, unless it is suspended."""
     return list_cron_job_failures(_get_report(facts).failed_cron_jobs)
 
 

@@ -595,6 +595,7 @@ class TenantReport(_message.Message):
     TOTAL_WORKLOADS_FIELD_NUMBER: _builtins.int
     TOTAL_UNREADY_WORKLOADS_FIELD_NUMBER: _builtins.int
     FAILED_CRON_JOBS_FIELD_NUMBER: _builtins.int
+    HAS_ALL_FAILED_CRON_JOBS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the tenant."""
     total_sites: _builtins.int
@@ -605,6 +606,8 @@ class TenantReport(_message.Message):
     """The number of workloads."""
     total_unready_workloads: _builtins.int
     """The number of workloads that are starting, degraded or down."""
+    has_all_failed_cron_jobs: _builtins.bool
+    """Whether `failed_cron_jobs` is complete. Agents up to 0.5.0 do not check CronJobs."""
     @_builtins.property
     def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___AppReport]:
         """The sites."""
@@ -628,10 +631,11 @@ class TenantReport(_message.Message):
         total_workloads: _builtins.int = ...,
         total_unready_workloads: _builtins.int = ...,
         failed_cron_jobs: _abc.Iterable[Global___AppReport] | None = ...,
+        has_all_failed_cron_jobs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_cron_jobs", b"failed_cron_jobs", "failing_sites", b"failing_sites", "name", b"name", "sites", b"sites", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "workloads", b"workloads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_cron_jobs", b"failed_cron_jobs", "failing_sites", b"failing_sites", "has_all_failed_cron_jobs", b"has_all_failed_cron_jobs", "name", b"name", "sites", b"sites", "total_sites", b"total_sites", "total_unready_workloads", b"total_unready_workloads", "total_workloads", b"total_workloads", "workloads", b"workloads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -714,11 +718,11 @@ class ApplicationReport(_message.Message):
 
     @_builtins.property
     def ingress_pods(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressPod]:
-        """The Traefik pods that serve metrics."""
+        """The ready Traefik pods that serve metrics."""
 
     @_builtins.property
     def site_routers(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteRouters]:
-        """The routers of each site, if any Traefik pod serves metrics."""
+        """The routers of each site that can be measured. An ambiguous router name or the size limit excludes a site."""
 
     def __init__(
         self,
