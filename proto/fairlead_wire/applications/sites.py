@@ -21,6 +21,7 @@ from fairlead_wire.kubernetes.ingress_keys import INGRESS_CLASS
 from fairlead_wire.protocol.applications import ANY_HOST, SITE, AppReport, AppState, Diagnosis, SummaryRequest, Traffic
 
 MAX_EXPIRY_NOTICE_SECONDS = 14 * 86_400
+MAX_LOCATED_PODS = 5
 MAX_INT32 = 2**31 - 1
 SERVER_ERRORS = "server-errors"
 _ENTRY_POINTS = ("web", "websecure")
@@ -57,6 +58,7 @@ class SiteAssessor:
         self._workloads = workloads
         self._request = request
         self._now = now
+        self._pod_nodes = {pod.key: pod.node for pod in objects.pods}
         self.tracer = BackendTracer(objects, workloads, request)
         self._ingress_outage = _find_ingress_outage(objects)
         self._colocated = find_colocated_workloads(objects, now)
@@ -89,7 +91,11 @@ class SiteAssessor:
         # The pods of a Service's other workloads can be on other nodes.
         sole = {key for link in links if len(link.backend.workloads) == 1 for key in link.backend.workloads}
         report = AppReport(SITE, host, state, ready, desired, diagnosis, expires_at, notes, traffic)
-        return replace(report, colocated_workload=min(map(str, sole & self._colocated), default=""))
+        nodes = self._list_nodes(links) if ready <= MAX_LOCATED_PODS else ()
+        return replace(report, colocated_workload=min(map(str, sole & self._colocated), default=""), nodes=nodes)
+
+    def _list_nodes(self, links: Sequence[_Link]) -> tuple[str, ...]:
+        return tuple(sorted({self._pod_nodes[pod] for link in links for pod in link.backend.ready_pods}))
 
     def _sum_traffic(self, host: str, links: Sequence[_Link]) -> Traffic:
         """Return the requests of a site's routes. An unmeasured namespace does not hide the failure of another."""

@@ -88,7 +88,7 @@ def hide_nodes(report: AppReport) -> AppReport:
     facts = tuple(hide_node_names(fact, nodes) for fact in diagnosis.facts)
     notes = tuple(hide_node_names(note, nodes) for note in report.notes)
     hidden = replace(diagnosis, facts=facts, fix=_choose_member_fix(diagnosis), node="")
-    return replace(report, diagnosis=hidden, notes=notes)
+    return replace(report, diagnosis=hidden, notes=notes, nodes=())
 
 
 def hide_node_names(text: str, nodes: Collection[str] = ()) -> str:

@@ -142,6 +142,7 @@ class AppReport:
     notes: tuple[str, ...] = ()
     traffic: Traffic = field(default_factory=Traffic)
     colocated_workload: str = ""
+    nodes: tuple[str, ...] = ()
 
     @property
     def awaits_first_pod(self) -> bool:

@@ -66,6 +66,14 @@ async def test_a_second_failure_during_maintenance_has_the_quorum_and_the_site_i
     assert all(text in fleet.messages[0].title for text in ("quorum", SITE.name))
 
 
+async def test_a_site_whose_pods_were_on_the_lost_servers_is_named_although_the_cluster_cannot_be_read(fleet):
+    stranded = replace(SITE, state=AppState.UP, ready_pods=2, nodes=("web-2", "web-3"))
+    surviving = replace(BLOG, state=AppState.UP, ready_pods=2, nodes=("web-1", "web-3"))
+    fleet.read_failures = 1
+    assert await fleet.run(600, SERVER, OTHER_SERVER, QUORUM, stranded, surviving) == ["Failure"]
+    assert (SITE.name in fleet.messages[0].title, BLOG.name in fleet.messages[0].text) == (True, False)
+
+
 async def test_a_cordon_does_not_explain_the_loss_of_another_etcd_member(fleet):
     assert await fleet.run(600, CORDON, SERVER) + await fleet.run(130, CORDON, SERVER, QUORUM) == ["Failure"]
 

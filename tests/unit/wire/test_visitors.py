@@ -45,6 +45,11 @@ async def summarize(*changes, **request):
     return summary.summarize_applications(objects, replace(REQUEST, **request), NOW)
 
 
+async def test_only_the_fleets_report_has_the_nodes_of_a_site():
+    report = await summarize()
+    assert [bool(site.nodes) for site in (*report.sites, *report.tenants[0].sites)] == [True, False]
+
+
 def list_subjects(concerns):
     return [concern.subject for concern in concerns]
 

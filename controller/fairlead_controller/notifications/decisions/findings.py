@@ -41,7 +41,8 @@ class Findings:
     """One look at the fleet.
 
     - `present`: the concerns, in the order of display.
-    - `starting`: those among them that are sites whose pods are still within their time to start.
+    - `starting`: those among them that are sites without a warning, because their pods are still within their time to
+      start, or because the cluster cannot be read.
     - `unchecked`: the cluster, the tenant or "", and the code of each check that was skipped or had no complete input.
     - `explained`: the failing workloads whose concern is replaced by that of their site, and the errors of the sites
       whose requests are not measured.
@@ -56,17 +57,19 @@ class Findings:
         """Return whether an absent concern can still exist. A check without its input reports nothing."""
         if get_tier(key.code) is Tier.SERVER:
             return False
-        is_blind = key.node in self._unreachable_nodes or key.cluster in self._clusters_without_quorum
+        is_blind = key.node in self.unreachable_nodes or key.cluster in self.clusters_without_quorum
         is_superseded = replace(key, code="") in self._failing_subjects or key in self.explained
         has_other_problem = key.code == _BACKUP_CODE and _get_volume(key) in self._volumes_with_problems
         return is_blind or is_superseded or has_other_problem or (key.cluster, key.tenant, key.code) in self.unchecked
 
     @cached_property
-    def _unreachable_nodes(self) -> set[str]:
+    def unreachable_nodes(self) -> set[str]:
+        """The names of the nodes whose agents are not connected."""
         return {key.node for key in self.present if key.code == NODE_UNREACHABLE}
 
     @cached_property
-    def _clusters_without_quorum(self) -> set[str]:
+    def clusters_without_quorum(self) -> set[str]:
+        """The names of the clusters whose etcd has lost its quorum."""
         return {key.cluster for key in self.present if key.code == QUORUM_LOST}
 
     @cached_property
@@ -83,20 +86,22 @@ def collect_findings(concerns: Iterable[Concern], clusters: Sequence[ClusterInpu
     present = dict(_assign_keys(concerns))
     starting: dict[ConcernKey, Concern] = {}
     explained: set[ConcernKey] = set()
+    of_fleet = Findings(dict(present))
     for cluster in clusters:
         if cluster.is_restoring:
             continue
         for name, namespaces in cluster.tenants.items():
             present |= _select_volumes(present, cluster.name, f"{cluster.name}/{name}", namespaces)
+        stranded = _find_stranded_sites(cluster, of_fleet)
         for tenant, report in _list_reports(cluster):
             if isinstance(report, TenantReport):
                 present.update(_assign_keys(application_concerns.check_tenant(report), cluster.name, tenant))
-            if not cluster.applications.failures:  # an old report does not show that a start continues
-                sites = application_concerns.list_starting_sites(report.sites)
-                starting.update(_assign_keys((replace(site, code=SITE_DOWN) for site in sites), cluster.name, tenant))
+            sites = _list_unconfirmed_sites(cluster, report, stranded)
+            starting.update(_assign_keys((replace(site, code=SITE_DOWN) for site in sites), cluster.name, tenant))
             explained.update(ConcernKey(code, cluster.name, name, "", tenant) for code, name in _list_explained(report))
     unchecked = {check for cluster in clusters for check in _list_unchecked(cluster)}
-    return Findings(present | starting, starting.keys(), unchecked, explained)
+    unconfirmed = {key: concern for key, concern in starting.items() if key not in present}
+    return Findings(present | unconfirmed, unconfirmed.keys(), unchecked, explained)
 
 
 def _assign_keys(
@@ -115,6 +120,22 @@ def _list_reports(cluster: ClusterInputs) -> Iterator[tuple[str, ApplicationRepo
     if report := cluster.applications.report:
         yield "", report
         yield from ((f"{cluster.name}/{own.name}", own) for own in report.tenants if own.name in cluster.tenants)
+
+
+def _find_stranded_sites(cluster: ClusterInputs, findings: Findings) -> Mapping[str, Concern]:
+    """Without a quorum, the report stays as it was, so the unreachable nodes show which sites are down."""
+    report = cluster.applications.report
+    if report is None or cluster.name not in findings.clusters_without_quorum:
+        return {}
+    return application_concerns.list_stranded_sites(report, findings.unreachable_nodes)
+
+
+def _list_unconfirmed_sites(
+    cluster: ClusterInputs, report: ApplicationReport | TenantReport, stranded: Mapping[str, Concern]
+) -> Iterator[Concern]:
+    if not cluster.applications.failures:  # an old report does not show that a start continues
+        yield from application_concerns.list_starting_sites(report.sites)
+    yield from (stranded[site.name] for site in report.sites if site.name in stranded)
 
 
 def _select_volumes(

@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.notifications import Alert, ConcernKey, Destination, Tier, Topic
+from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.status.application_concerns import OVERFLOW_SUBJECT, SITE_DOWN
 from fairlead_controller.plan.status.checks import QUORUM_LOST
 from fairlead_wire.protocol.notifications import Delivery, MessageKind
@@ -104,11 +105,15 @@ def _explain_news(update: Update, present: Present) -> Iterator[str]:
         yield FLAPPING_NOTE
     summary = _summarize(lead, present)
     others = [alert for alert in (*update.news, *update.known) if _summarize(alert, present) != summary]
+    yield from _list_others(others, present)
+    yield f"Code: {lead.key.code}"
+
+
+def _list_others(others: Sequence[Alert], present: Present) -> Iterator[str]:
     resting = [alert for alert in others if alert.is_flapping and alert.key not in present]
     resting_keys = {alert.key for alert in resting}
     yield from _format_list("Also:", [alert for alert in others if alert.key not in resting_keys], present)
     yield from _format_list("Recurring, but not right now:", resting, present)
-    yield f"Code: {lead.key.code}"
 
 
 def _describe_ends(update: Update) -> Iterator[str]:
@@ -135,7 +140,8 @@ def _format_list(heading: str, alerts: Sequence[Alert], present: Present) -> Ite
 
 def _add_nodes(summary: str, nodes: Sequence[str]) -> str:
     """A summary can be about more nodes than the list, or name none."""
-    is_clear = nodes == [""] or (len(nodes) == 1 and nodes[0] in summary and " and " not in summary)
+    names = join_names(nodes)
+    is_clear = nodes == [""] or (names in summary and summary.count(" and ") == names.count(" and "))
     return summary if is_clear else f"{summary} ({_join_within(nodes, MAX_TITLE_NAMES_LENGTH)})"
 
 

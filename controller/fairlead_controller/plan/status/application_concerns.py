@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from fairlead_controller.model import addons
@@ -115,6 +115,17 @@ def check_tenant(report: TenantReport) -> Iterator[Concern]:
 def list_starting_sites(sites: Sequence[AppReport]) -> Iterator[Concern]:
     """Yield a concern for each site without a ready pod that is no warning yet. Its visitors already get errors."""
     return (_build_warning(site) for site in sites if site.awaits_first_pod)
+
+
+def list_stranded_sites(report: ApplicationReport, unreachable: Collection[str]) -> dict[str, Concern]:
+    """Return a concern by hostname for each site that had no ready pod on a reachable node in an outdated report."""
+    cause = "It had no ready pod on a server that is still reachable, and the cluster cannot start another."
+    cure = "Run `fairlead status`. If you are a tenant's member, contact a fleet admin."
+    return {
+        site.name: Concern((), site.name, f"{site.title} is probably down.", cause, cure)
+        for site in report.sites
+        if site.awaits_first_pod or (site.nodes and all(node in unreachable for node in site.nodes))
+    }
 
 
 def is_cut(report: ApplicationReport | TenantReport) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from math import inf
 
@@ -36,7 +37,8 @@ CONFIRM_REMEDY = "Review the restore with `fairlead fleet show`, then run `fairl
 def check_placement(facts: HealthFacts) -> Iterator[Concern]:
     """Report that the fleet does not have the nodes that a cluster's spec requires."""
     for problem in place_nodes(facts.cluster, facts.state.fleet).problems:
-        yield Concern((), PLACEMENT, f"{problem}.", identity=problem.partition(" ")[0])
+        requirement = re.split("[,(:]", problem)[0]
+        yield Concern((), PLACEMENT, f"{problem}.", identity=requirement)
 
 
 def check_reachable(facts: HealthFacts) -> Iterator[Concern]:

@@ -503,6 +503,7 @@ class AppReport(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     TRAFFIC_FIELD_NUMBER: _builtins.int
     COLOCATED_WORKLOAD_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """`Site`, `Service`, or the kind of the workload."""
     name: _builtins.str
@@ -529,6 +530,10 @@ class AppReport(_message.Message):
     def traffic(self) -> Global___Traffic:
         """The recent requests of a site."""
 
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes of a site's ready pods. Empty if there are more than five pods."""
+
     def __init__(
         self,
         *,
@@ -542,10 +547,11 @@ class AppReport(_message.Message):
         notes: _abc.Iterable[_builtins.str] | None = ...,
         traffic: Global___Traffic | None = ...,
         colocated_workload: _builtins.str = ...,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["diagnosis", b"diagnosis", "traffic", b"traffic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "colocated_workload", b"colocated_workload", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state", "traffic", b"traffic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "colocated_workload", b"colocated_workload", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "nodes", b"nodes", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state", "traffic", b"traffic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

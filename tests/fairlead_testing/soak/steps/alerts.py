@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from fairlead_testing.lab.systemd_servers import cut_power, power_on, run_on_server
 from fairlead_testing.lab.workloads import build_ingress, build_object, build_service
-from fairlead_testing.soak.application import format_image
+from fairlead_testing.soak.application import STORE_HOST, format_image
 from fairlead_testing.soak.cluster import APPLY, WAIT_SECONDS, Soak
 from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.step import Step
@@ -69,11 +69,12 @@ def break_site_in_reboot_window(soak: Soak) -> None:
 def fail_during_maintenance(soak: Soak) -> None:
     """Drain one server and shut it down. Then cut the power of another, so that etcd loses its quorum."""
     drained, failed = soak.random.sample([node for node in soak.model.members if node != soak.model.controller], 2)
+    stranded = [STORE_HOST] if soak.find_volume_node() in (drained, failed) else []
     soak.user.run(f"fairlead node drain {drained} --yes")
     with soak.inbox.expect_fault():
         cut_power(drained, failed)
         try:
-            soak.inbox.wait_for_message(failed, "quorum")
+            soak.inbox.wait_for_message("quorum", *stranded)
         finally:
             power_on(drained, failed)
     soak.wait_until_ready()
