@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 
 import grpc
@@ -146,7 +146,8 @@ async def test_idle_tunnels_leave_connections_for_others(admin, connect, lower):
 
     async def open_tunnel(channel):
         tunnels.append(tunnel := web_pb2_grpc.WebServiceStub(channel).OpenWebRelay())
-        await tunnel.write(PAGE_REQUEST)
+        with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # A refusal can arrive before the write.
+            await tunnel.write(PAGE_REQUEST)
         return await get_outcome(tunnel.read())
 
     first, second, third = [await connect(name) for name in ("first", "second", "third")]
