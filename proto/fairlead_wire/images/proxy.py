@@ -17,10 +17,11 @@ from fairlead_wire.util.hosts import is_host, is_host_name
 
 ENVIRONMENT_FILE = "/etc/docker/fairlead-proxy.env"
 DROP_IN_FILE = "/etc/systemd/system/docker.service.d/fairlead-proxy.conf"
-DROP_IN = (
-    f"# Managed by Fairlead. See `fairlead images proxy --help`.\n[Service]\nEnvironmentFile=-{ENVIRONMENT_FILE}\n"
-)
-"""Refers to a separate file, because every user of a host can read `Environment=` with `systemctl show`."""
+DROP_IN = f"# Managed by Fairlead. See `fairlead proxy --help`.\n[Service]\nEnvironmentFile=-{ENVIRONMENT_FILE}\n"
+"""Refers to a separate file, because every user of a host can read `Environment=` with `systemctl show`.
+
+A change of this text would rewrite the file on every node.
+"""
 MARKER_VARIABLE = "FAIRLEAD_PROXY"
 """Shows that a running Docker loaded `ENVIRONMENT_FILE`, even after that file is deleted."""
 RESTART_COMMAND = "systemctl daemon-reload && systemctl restart docker"

@@ -27,7 +27,7 @@ resources:
 
 def compute_key_id(secret: bytes) -> str:
     """Return the ID of an encryption key, which is not secret."""
-    return sha256(b"fairlead cluster secrets key id v1" + secret).hexdigest()[:16]
+    return sha256(b"fairlead secrets key id v1" + secret).hexdigest()[:16]
 
 
 def set_config_flag(args: Iterable[str], path: str) -> tuple[str, ...]:

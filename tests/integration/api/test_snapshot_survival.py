@@ -103,7 +103,7 @@ class Servers:
         self.server.store.now(lambda tables: tables.fleets.put(replace(tables.fleets.get(), lineage="new")))
         self.host = host
         self.open_storages()
-        del self.server.backups
+        del self.server.deps
         await self.server.backups.start()
 
 

@@ -29,6 +29,8 @@ MISSING_ARGUMENT_ERRORS = ("MissingParameter", "BadOptionUsage")
 IMAGE = re.compile(r"fairlead/controller:[0-9.]+")
 MENTION = re.compile(r"(?<![\w/.=-])fairlead(?: --context \S+)?((?: [a-z][a-z0-9-]*)+)")
 """The subcommands after the CLI's name, in any text."""
+MANAGED_FILE = "# Managed by Fairlead."
+"""The content of such a file on a server stays as it was released."""
 PLUGIN_COMMAND = "credential"
 """Only kubectl runs this command, so it has no visible spelling."""
 
@@ -97,7 +99,7 @@ def find_hidden_spelling(words: Sequence[str]) -> str:
 
 def iter_texts() -> Iterator[tuple[str, str]]:
     """Yield the file name and content of everything that suggests commands to users."""
-    yield from iter_strings()
+    yield from ((file, text) for file, text in iter_strings() if not text.startswith(MANAGED_FILE))
     shipped = ("controller/**/*.html", "deploy/**/*.yaml", "deploy/**/*.sh", "proto/**/*.proto", "install.sh")
     for file in (*PAGES, *(file for pattern in shipped for file in ROOT.glob(pattern))):
         text = re.sub("^Short form: .*", "", file.read_text(encoding="utf-8"), flags=re.MULTILINE)
