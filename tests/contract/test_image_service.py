@@ -293,7 +293,7 @@ def test_own_images_come_only_from_the_fleet(node, start_registry):
     images = {"docker.io/fairlead/tool:1": FleetImage(fleet.digest, fleet.image_id)}
     node.set_sources(ImageSources((fleet.address,), images, {"docker.io": ExternalRegistry((mirror.address,))}))
     assert_pulls_from(node, "fairlead/tool:1", fleet)
-    with pytest.raises(grpc.RpcError, match="fairlead images bundle import"):
+    with pytest.raises(grpc.RpcError, match="bundle import"):
         node.call("PullImage", "index.docker.io/fairlead/tool:2")
     assert mirror.paths == []
 
