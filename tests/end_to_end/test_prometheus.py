@@ -54,6 +54,8 @@ def build_jobs(kubeconfig: str, ca_file: str, token: str) -> Iterator[dict[str, 
     https = {"scheme": "https", "authorization": {"credentials": token}}
     discovery = {"role": "endpoints", "kubeconfig_file": kubeconfig, "namespaces": {"names": ["kube-system"]}}
     for name, values in yaml.safe_load((MONITORING / "kube-prometheus-stack.yaml").read_text()).items():
+        if name == "prometheus":  # Traefik's monitor. This lab has no add-ons.
+            continue
         monitor = values["serviceMonitor"]
         [(label, value)] = monitor["selector"]["matchLabels"].items()
         rules = [
