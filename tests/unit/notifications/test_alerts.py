@@ -178,6 +178,13 @@ async def test_a_site_that_returns_while_its_server_stays_down_is_reported(fleet
     assert (SITE.name in fleet.messages[1].title, fleet.messages[1].kind) == (True, MessageKind.FAILURE)
 
 
+async def test_a_resolution_names_the_failure_and_not_the_start_that_has_ended_it(fleet):
+    await fleet.run(200, SITE)
+    await fleet.run(30, replace(SITE, state=AppState.STARTING))
+    await fleet.run(100)
+    assert len({message.title.partition(": ")[2] for message in fleet.messages}) == 1
+
+
 async def test_a_concern_that_cannot_be_checked_is_not_resolved(fleet):
     await fleet.run(200, COMPONENT)
     assert await fleet.run(600, SERVER) + await fleet.run(60) == ["Failure", "Resolved"]

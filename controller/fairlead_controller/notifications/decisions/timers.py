@@ -110,8 +110,9 @@ def advance_timers(
         timer = timers.running.get(key, Timer())
         if concern := findings.present.get(key):
             is_planned = key in findings.starting or maintenance.explains(key, concern)
-            timer = _count_presence(key, timers.running.get(key), seconds, is_planned, uptime)
-            timer = replace(timer, concern=concern)
+            # The resolution names the failure, not the start of the pod that has ended it.
+            latest = (timer.concern or concern) if key in findings.starting else concern
+            timer = replace(_count_presence(key, timers.running.get(key), seconds, is_planned, uptime), concern=latest)
         elif key in hideable and findings.may_hide(key):
             timer = replace(timer, absence=0.0)
         else:
