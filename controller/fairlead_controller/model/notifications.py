@@ -143,7 +143,7 @@ class Alert:
     """A concern that is due for a message. An ended alert is kept for a day. Times are Unix times.
 
     - `announced_at`: when the alert opened, or when it last became due for a reminder.
-    - `told`: the destinations that have received its latest announcement, or its end if it has ended.
+    - `notified`: the destinations that have received its latest announcement, or its end if it has ended.
     - `episodes`: the times at which it has caused a message by recurring, over the day before the latest.
     """
 
@@ -153,7 +153,7 @@ class Alert:
     opened_at: float
     announced_at: float
     ended_at: float = 0.0
-    told: tuple[str, ...] = ()
+    notified: tuple[str, ...] = ()
     episodes: tuple[float, ...] = ()
 
     @property

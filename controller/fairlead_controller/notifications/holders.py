@@ -195,7 +195,8 @@ def _merge_results(
             node = report.controller_node
             key = _build_loss_key(NODE_UNREACHABLE if node else CONTROLLER_UNREACHABLE, node, fleet)
             summary, _ = describe_controller_loss(node)
-            alert = Alert(key, Tier.SERVER, summary, report.sent_at, report.sent_at, told=tuple(report.destinations))
+            notified = tuple(report.destinations)
+            alert = Alert(key, Tier.SERVER, summary, report.sent_at, report.sent_at, notified=notified)
             adopted = (*state.adopted, report.id)[-MAX_ADOPTED_REPORTS:]
             state = replace(state, alerts=adopt_alert(state.alerts, alert), adopted=adopted)
     return state

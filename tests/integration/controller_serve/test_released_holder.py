@@ -114,7 +114,7 @@ async def test_new_controller_learns_the_open_incidents_from_the_holder(state, r
     [warning], [loss] = merged.incidents, merged.alerts
     [expected] = json.loads(recorded.record.content)["incidents"]
     assert select_recorded(json.loads(json.dumps(asdict(warning))), expected) == expected
-    assert (loss.key.node, loss.told) == ("web-1", ("hook",))
+    assert (loss.key.node, loss.notified) == ("web-1", ("hook",))
     assert (loss.opened_at, merged.adopted) == (recorded.report.sent_at, (recorded.report.id,))
 
 

@@ -335,7 +335,7 @@ async def test_a_tenants_destination_gets_only_that_tenants_view(fleet):
 async def test_the_reports_of_both_holders_have_one_resolution(fleet):
     key = ConcernKey("controller-unreachable", "", "node")
     for sent_at in (fleet.now - 1_800, fleet.now):
-        report = Alert(key, Tier.SERVER, "Lost.", sent_at, sent_at, told=("mail",))
+        report = Alert(key, Tier.SERVER, "Lost.", sent_at, sent_at, notified=("mail",))
         fleet.state = replace(fleet.state, alerts=adopt_alert(fleet.state.alerts, report))
     assert await fleet.run(200) == ["Resolved"]
 

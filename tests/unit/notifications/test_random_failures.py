@@ -171,7 +171,7 @@ async def test_every_lasting_failure_is_named_in_time_and_resolved(monkeypatch, 
 
     disturb(fleet, readers.values(), set(), False)
     await run(13 * HOUR)
-    assert not any(alert for alert in fleet.state.alerts if not alert.ended_at or len(alert.told) < len(readers))
+    assert not any(alert for alert in fleet.state.alerts if not alert.ended_at or len(alert.notified) < len(readers))
     starts = sum(number - 1 not in periods[name] for name in (*PROBLEMS, "previews") for number in periods[name])
     for name in DESTINATIONS:
         count = sum(message.destination == name for message in fleet.messages)

@@ -105,7 +105,7 @@ def _end_if_cleared(alert: Alert, timers: Timers, now: float) -> Alert:
     if alert.ended_at or is_held or not timers.has_cleared(alert.key):
         return alert
     concern = timers.running[alert.key].concern
-    return replace(alert, summary=summarize_concern(concern) if concern else alert.summary, ended_at=now, told=())
+    return replace(alert, summary=summarize_concern(concern) if concern else alert.summary, ended_at=now, notified=())
 
 
 def _drop_finished(alerts: Sequence[Alert], now: float) -> list[Alert]:
@@ -120,4 +120,4 @@ def _add_reminders(alerts: Sequence[Alert], now: float) -> list[Alert]:
     failures = [alert for alert in alerts if alert.tier.is_failure and not alert.ended_at]
     recent = {alert.key.tenant for alert in failures if now - alert.announced_at < DAY_SECONDS}
     due = {alert.key for alert in failures if alert.key.tenant not in recent}
-    return [replace(alert, announced_at=now, told=()) if alert.key in due else alert for alert in alerts]
+    return [replace(alert, announced_at=now, notified=()) if alert.key in due else alert for alert in alerts]

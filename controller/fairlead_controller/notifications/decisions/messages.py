@@ -37,7 +37,7 @@ Present = Mapping[ConcernKey, Concern]
 
 @dataclass(frozen=True)
 class Update:
-    """What a destination is told about one topic: the new alerts, the open ones that it knows, and the ended ones."""
+    """The content of one message about a topic: the new alerts, the open ones already sent, and the ended ones."""
 
     destination: Destination
     topic: Topic

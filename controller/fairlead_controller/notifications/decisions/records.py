@@ -20,8 +20,8 @@ def merge_records(own: NotificationState, newer: NotificationState) -> Notificat
 
 def adopt_alert(alerts: Sequence[Alert], reported: Alert) -> tuple[Alert, ...]:
     """Add the alert that a holder has sent. It replaces the other holder's report."""
-    told = (name for alert in alerts if alert.key == reported.key and not alert.ended_at for name in alert.told)
-    adopted = replace(reported, told=tuple(dict.fromkeys((*reported.told, *told))))
+    notified = (name for alert in alerts if alert.key == reported.key and not alert.ended_at for name in alert.notified)
+    adopted = replace(reported, notified=tuple(dict.fromkeys((*reported.notified, *notified))))
     return (*(alert for alert in alerts if alert.key != reported.key), adopted)
 
 
@@ -52,8 +52,8 @@ def _convert_incident(incident: Incident, destinations: Sequence[Destination], n
     for key in incident.members:
         is_only_topic = len(incident.members) == 1 and not incident.consequences
         summary = incident.summary if is_only_topic else f"{key.code}: {key.node or key.subject}"
-        yield Alert(key, get_tier(key.code), summary, opened_at, now, told=incident.notified)
+        yield Alert(key, get_tier(key.code), summary, opened_at, now, notified=incident.notified)
     if not incident.members and incident.tier is not Tier.ADVICE:
         key = ConcernKey("", incident.cluster, incident.summary)
-        told = tuple(item.name for item in destinations if item.name not in incident.notified)
-        yield Alert(key, incident.tier, incident.summary, opened_at, opened_at, incident.resolved_at, told)
+        notified = tuple(item.name for item in destinations if item.name not in incident.notified)
+        yield Alert(key, incident.tier, incident.summary, opened_at, opened_at, incident.resolved_at, notified)

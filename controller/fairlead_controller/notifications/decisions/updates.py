@@ -1,4 +1,4 @@
-"""Compares the alerts with what a destination was last told, and decides when it gets the next message.
+"""Compares the alerts with those that a destination has received, and decides when it gets the next message.
 
 There is no queue. A message is always written from the current alerts, so a destination that was unavailable gets one
 message for each topic. The intervals between messages are the only protection against a storm.
@@ -56,9 +56,9 @@ def list_updates(
 def _compare_alerts(
     alerts: Sequence[Alert], destination: Destination, topic: Topic, timers: Timers, silences: Sequence[Silence]
 ) -> Update:
-    missed = [alert for alert in alerts if destination.name not in alert.told]
+    missed = [alert for alert in alerts if destination.name not in alert.notified]
     news = [alert for alert in missed if not alert.ended_at and _is_news(alert, timers, silences)]
-    known = [alert for alert in alerts if not alert.ended_at and destination.name in alert.told]
+    known = [alert for alert in alerts if not alert.ended_at and destination.name in alert.notified]
     return Update(destination, topic, news, known, [alert for alert in missed if alert.ended_at])
 
 
@@ -82,7 +82,7 @@ def record_deliveries(alerts: Sequence[Alert], delivered: Iterable[Update]) -> l
     by_key = {alert.key: alert for alert in alerts}
     for update in delivered:
         for key in (alert.key for alert in (*update.news, *update.ended)):
-            by_key[key] = replace(by_key[key], told=(*by_key[key].told, update.destination.name))
+            by_key[key] = replace(by_key[key], notified=(*by_key[key].notified, update.destination.name))
     return list(by_key.values())
 
 
@@ -97,11 +97,11 @@ def adjust_destinations(alerts: Sequence[Alert], known: Collection[str], current
     added = [item.name for item in current if item.fingerprint not in known]
     adjusted = []
     for alert in alerts:
-        told = [name for name in alert.told if name in names]
+        notified = [name for name in alert.notified if name in names]
         if alert.ended_at:
-            told += added
+            notified += added
         if alert.key.tenant in tenants:
-            adjusted.append(replace(alert, told=tuple(dict.fromkeys(told))))
+            adjusted.append(replace(alert, notified=tuple(dict.fromkeys(notified))))
     return adjusted
 
 
