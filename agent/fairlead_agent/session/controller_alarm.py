@@ -177,7 +177,7 @@ class ControllerAlarm:
         names = {item.name: item.url for item in self._list_unsent()}
         proxies = tuple((scheme, url) for scheme, _, url in (entry.partition("=") for entry in alarm.proxies))
         deliveries = [
-            Delivery(url, MessageKind.FAILURE, alarm.title, alarm.body, proxies, alarm.alert_id)
+            Delivery(url, MessageKind.FAILURE, alarm.title, alarm.body, proxies, alarm.alert_id, reopens=True)
             for url in names.values()
         ]
         try:

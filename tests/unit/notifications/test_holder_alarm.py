@@ -10,7 +10,7 @@ from fairlead.agent.v1 import notifications_pb2 as pb
 from fairlead_agent.helm_releases.container import HelmResult
 from fairlead_agent.session.controller_alarm import ControllerAlarm
 from fairlead_controller.notifications import sender
-from fairlead_wire.protocol.notifications import UNCONFIRMED, Outcome, encode_outcome
+from fairlead_wire.protocol.notifications import UNCONFIRMED, Outcome, decode_deliveries, encode_outcome
 from fairlead_wire.util import server_probe
 
 DAY = 86_400
@@ -118,3 +118,10 @@ async def test_a_message_is_reported_although_the_controller_returns_during_its_
     await holder.renew()
     await holder.count_messages(100)
     assert (await holder.alarm.renew(pb.WatchController())).report.id
+
+
+async def test_the_loss_of_the_controller_pages_although_another_failure_is_open(holder):
+    await holder.renew(alert_id="fleet-failure")
+    await holder.count_messages(100)
+    [content] = holder.program.run.await_args.args[2].values()
+    assert [item.reopens for item in decode_deliveries(content)] == [True]
