@@ -217,7 +217,8 @@ def _remove_mail_login(url: str) -> str:
 
 
 def _is_replaced(item: Destination, added: Destination) -> bool:
-    return item.name == added.name or (item.url, item.tenant) == (added.url, added.tenant)
+    """Version 0.5.0 stored each URL as the user wrote it."""
+    return item.name == added.name or (normalize_url(item.url), item.tenant) == (added.url, added.tenant)
 
 
 def _find_tenant(repositories: Repositories, name: str) -> str:

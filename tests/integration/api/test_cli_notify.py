@@ -5,6 +5,7 @@ import json
 import pytest
 from sqlalchemy import text
 
+from fairlead_controller.model.notifications import Destination, NotificationSettings
 from fairlead_testing.notification_receivers import SECRET, run_receivers
 
 pytestmark = pytest.mark.slow
@@ -51,6 +52,14 @@ def test_a_failing_destination_is_refused_or_becomes_a_concern(fairlead, receive
     receivers.status = 200
     assert fairlead("notify", "test").code == 0
     assert not is_failing()
+
+
+def test_a_url_that_version_0_5_0_stored_is_not_added_twice(fairlead, beside, receivers):
+    url = f"{receivers.webhook_url}?token=a"
+    settings = NotificationSettings((Destination("hook", url, "json"),))
+    beside.store(lambda stored: stored.notifications.put_settings(settings))
+    assert fairlead("notify", "add", url).code == 0
+    assert [item["name"] for item in read_settings(fairlead)["destinations"]] == ["hook"]
 
 
 def test_silences(fairlead):
