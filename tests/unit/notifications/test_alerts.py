@@ -167,6 +167,19 @@ async def test_a_site_that_is_pushed_out_of_a_tenants_report_is_not_resolved(fle
     assert await fleet.run(HOUR) == ["Failure"]
 
 
+async def test_a_cron_job_that_is_pushed_out_of_a_tenants_report_is_not_resolved(fleet):
+    dump, cleanup = (replace(SITE, kind="CronJob", name=name) for name in ("shop/dump", "shop/cleanup"))
+    fleet.add_destination("team", tenant="prod/shop")
+    own = TenantReport("shop", failed_cron_jobs=(dump,), has_all_failed_cron_jobs=True)
+    fleet.report = ApplicationReport(tenants=(own,))
+    await fleet.run(600)
+    fleet.report = ApplicationReport(tenants=(TenantReport("shop", failed_cron_jobs=(cleanup,)),))
+    await fleet.run(HOUR)
+    assert [alert.key.subject for alert in fleet.state.alerts if not alert.ended_at] == [dump.name, cleanup.name]
+    fleet.report = ApplicationReport(tenants=(replace(own, failed_cron_jobs=()),))
+    assert await fleet.run(HOUR) == ["Resolved"]
+
+
 async def test_an_open_failure_is_repeated_once_a_day(fleet):
     await fleet.run(HOUR, SITE, WARNING)
     assert await fleet.run(2 * DAY + HOUR, SITE, ADDON, WARNING) == ["Failure", "Still failing", "Still failing"]

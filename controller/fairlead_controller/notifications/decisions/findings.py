@@ -18,7 +18,7 @@ from fairlead_controller.plan.status.checks import (
     QUORUM_LOST,
     get_tier,
 )
-from fairlead_controller.plan.status.visitor_concerns import SITE_ERRORS
+from fairlead_controller.plan.status.visitor_concerns import CRON_JOB_FAILED, SITE_ERRORS
 from fairlead_wire.protocol.applications import ApplicationReport, TenantReport
 
 _BACKUP_CODE = "volume-not-backed-up"
@@ -166,3 +166,6 @@ def _list_unchecked(cluster: ClusterInputs) -> Iterator[tuple[str, str, str]]:
     for tenant in ("", *(f"{cluster.name}/{name}" for name in cluster.tenants)):
         codes = skipped if tenant in complete else skipped | APPLICATION_CODES
         yield from ((cluster.name, tenant, code) for code in codes)
+    for tenant, report in _list_reports(cluster):
+        if isinstance(report, TenantReport) and not report.has_all_failed_cron_jobs:
+            yield cluster.name, tenant, CRON_JOB_FAILED
