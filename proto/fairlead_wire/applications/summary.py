@@ -119,7 +119,7 @@ def _summarize_tenants(objects: ClusterObjects, request: SummaryRequest, now: fl
     parts = split_objects(objects, request.tenants)
 
     def select(reports: Sequence[AppReport]) -> tuple[AppReport, ...]:
-        return _limit_size(map(hide_nodes, reports[:limit]), MAX_LIST_BYTES // len(request.tenants))
+        return _limit_reports(list(map(hide_nodes, reports[:limit])), MAX_LIST_BYTES // len(request.tenants))
 
     for tenant in request.tenants:
         cron_jobs = {key: item for key, item in objects.cron_jobs.items() if key[0] in tenant.namespaces}
@@ -146,7 +146,14 @@ def _select_worst(reports: Iterable[AppReport]) -> tuple[AppReport, ...]:
     """Return the reports that cause a warning, worst first, and then others while the list is short."""
     ranked = sorted(reports, key=_rank)
     warnings = sum(map(_causes_warning, ranked))
-    return _limit_size(ranked[: min(max(warnings, MAX_REPORTS), MAX_FAILING_REPORTS)], MAX_LIST_BYTES)
+    return _limit_reports(ranked[: min(max(warnings, MAX_REPORTS), MAX_FAILING_REPORTS)], MAX_LIST_BYTES)
+
+
+def _limit_reports(reports: Sequence[AppReport], max_bytes: int) -> tuple[AppReport, ...]:
+    """Return the reports that fit. A list that omits a warning has only warnings, which shows that it is incomplete."""
+    kept = _limit_size(reports, max_bytes)
+    warnings = tuple(filter(_causes_warning, kept))
+    return kept if len(warnings) == sum(map(_causes_warning, reports)) else warnings
 
 
 def _causes_warning(report: AppReport) -> bool:

@@ -6,6 +6,7 @@ import pytest
 
 from fairlead.agent.v1 import applications_pb2
 from fairlead_controller.plan.status import visitor_concerns
+from fairlead_controller.plan.status.application_concerns import is_cut
 from fairlead_controller.plan.status.site_traffic import RouterIndex
 from fairlead_testing.applications.api import FakeKubernetes
 from fairlead_testing.applications.objects import (
@@ -196,6 +197,13 @@ async def test_an_item_that_exceeds_the_size_of_a_list_is_omitted(monkeypatch):
     monkeypatch.setattr(summary, "MAX_LIST_BYTES", 1500)
     pods = [build_pod(waiting("ErrImagePull", "\N{GRINNING FACE}" * 1000), app="shop/a"), build_pod(crashing())]
     assert [item.name for item in (await summarize(*pods)).workloads] == ["shop/web"]
+
+
+async def test_a_report_without_room_for_a_failing_workload_counts_as_cut(monkeypatch):
+    monkeypatch.setattr(summary, "MAX_LIST_BYTES", 1500)
+    failing = build_pod(waiting("ErrImagePull", "\N{GRINNING FACE}" * 1000), 900, app="shop/a")
+    report = await summarize(failing, build_pod(waiting("ContainerCreating"), 1, app="shop/b"))
+    assert (is_cut(report), is_cut(report.tenants[0])) == (True, True)
 
 
 def build_long_ingress(key, host, paths):
