@@ -79,7 +79,8 @@ class _Watch:
 
     def is_due(self) -> bool:
         """Return whether the background loop must poll. A user's refresh reads no counters, so it postpones none."""
-        if self.is_polling or self.lock.locked():
+        is_redundant = self.lock.locked() and not self.ingress_pods
+        if self.is_polling or is_redundant:
             return False
         since = self.polled_at if self.ingress_pods else self.recorded_at
         return since + _compute_interval(self.status) <= asyncio.get_running_loop().time()

@@ -407,6 +407,19 @@ def test_frequent_refreshes_do_not_postpone_the_counters(lab, beside, monkeypatc
         worker.cancel()
 
 
+def test_a_running_refresh_does_not_postpone_the_counters(lab, beside, monkeypatch):
+    monkeypatch.setattr(applications, "_compute_interval", lambda _: 0.0)
+    lab.create().deploy(build_metered_traefik())
+    lab.refresh()
+    [watch] = beside.server.deps.applications._watches.values()
+
+    async def check_during_refresh():
+        async with watch.lock:
+            return watch.is_due()
+
+    assert beside.do(check_during_refresh())
+
+
 def test_an_agent_that_cannot_read_counters_is_not_asked(lab, monkeypatch):
     lab.create(settings=ONE_CONTROL_PLANE).deploy(build_metered_traefik("lab-2"))
     agent = run_application_agent(lab.beside.server, "lab-2", lab.kubernetes, is_old=True)
