@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import inf
@@ -154,11 +154,7 @@ class ApplicationMonitor:
     async def _read_report(self, cluster: Cluster, watch: _Watch, request: SummaryRequest) -> ApplicationReport:
         members, control_planes = await self._store.read(lambda stored: _read_members(stored, cluster.name))
         connected = self._sessions.get_connected_ids()
-        capable = {
-            node.name: node
-            for node in members
-            if node.id in connected and Capability.APPLICATIONS in node.facts.capabilities
-        }
+        capable = _select_capable(members, connected, Capability.APPLICATIONS)
         reporters = [node for node in control_planes if node.name in capable]
         if not reporters and any(node.id in connected for node in control_planes):
             message = "The agents of the control plane nodes are too old to report applications."
@@ -180,12 +176,7 @@ class ApplicationMonitor:
     async def _read_counters(self, cluster: Cluster, watch: _Watch) -> None:
         """Add the counters of the Traefik pods on the connected nodes to the cluster's history."""
         members, _ = await self._store.read(lambda stored: _read_members(stored, cluster.name))
-        connected = self._sessions.get_connected_ids()
-        nodes = {
-            node.name: node
-            for node in members
-            if node.id in connected and Capability.REQUEST_COUNTERS in node.facts.capabilities
-        }
+        nodes = _select_capable(members, self._sessions.get_connected_ids(), Capability.REQUEST_COUNTERS)
         pods = [pod for pod in watch.ingress_pods if pod.node in nodes]
         results = await asyncio.gather(*(self._read_pod_counters(nodes[pod.node].id, pod) for pod in pods))
         counters = {pod.uid: result for pod, result in zip(pods, results, strict=True) if result is not None}
@@ -248,6 +239,11 @@ class ApplicationMonitor:
         known = [target for target in targets if target.uid in pods]
         watch.confirmed.update(target for target in known if target.port in pods[target.uid].ports)
         return [pods[uid] for uid in sorted({target.uid for target in known if target not in watch.confirmed})]
+
+
+def _select_capable(nodes: Sequence[Node], connected: Collection[str], capability: Capability) -> dict[str, Node]:
+    """Return the connected nodes that have a capability, by name."""
+    return {node.name: node for node in nodes if node.id in connected and capability in node.facts.capabilities}
 
 
 def _list_failing(request: SummaryRequest) -> list[str]:
