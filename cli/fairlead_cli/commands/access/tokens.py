@@ -45,9 +45,8 @@ LabelsOption = Annotated[
         "'KEY=VALUE if cpus>=16'. Can be repeated.",
     ),
 ]
-TtlOption = Annotated[
-    str, typer.Option("--ttl", metavar="TIME", help="Token lifetime, such as 30m, 1h or 2d. Maximum: 7d.")
-]
+_TTL_HELP = "Token lifetime, such as 30m, 1h or 2d. Maximum: 7d"
+TtlOption = Annotated[str, typer.Option("--ttl", metavar="TIME", help=f"{_TTL_HELP}.")]
 CountOption = Annotated[
     int,
     typer.Option(
@@ -88,7 +87,7 @@ def create(
     context: typer.Context,
     cluster: ClusterOption = "",
     label: LabelsOption = None,
-    ttl: TtlOption = "1h",
+    ttl: Annotated[str, typer.Option("--ttl", metavar="TIME", help=f"{_TTL_HELP}, or 730d with --pool.")] = "1h",
     count: CountOption = 1,
     approve: ApproveOption = False,
     pool: Annotated[
@@ -96,8 +95,8 @@ def create(
         typer.Option(
             "--pool",
             metavar="POOL",
-            help="Create a token for an autoscaler's user data. --ttl can then be up to 730d, and --count limits the "
-            "pool's nodes at any one time. Fairlead forgets a node that is offline for 30 minutes.",
+            help="Create a token for an autoscaler's user data. --count then limits the pool's nodes at any one "
+            "time. Fairlead forgets a node that is offline for 30 minutes.",
         ),
     ] = "",
     long: Annotated[
