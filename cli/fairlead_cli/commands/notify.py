@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Annotated
+from urllib.parse import quote
 
 import typer
 
@@ -14,6 +16,7 @@ from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.options import create_group_app, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
+from fairlead_cli.framework.prompts import is_interactive, run_prompt
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_local_time
@@ -24,6 +27,9 @@ from fairlead_wire.util.text_files import read_stream_text
 TEST_TIMEOUT_SECONDS = 120.0
 NO_DESTINATIONS = "The fleet has no notification destination."
 ADD_HINT = "Run `fairlead notify add URL` to add one."
+_MAIL_USER = re.compile(r"mailtos?://[^:/?]+(?=@(?:[\w.-]+|\[[\w:]+\])(?::\d+)?(?:$|\?|/(?![^?]*:\d)))", re.IGNORECASE)
+"""The start of a URL up to the end of a user name that no password follows. The user name can be an address."""
+_PASSWORD_OPTION = re.compile(r"[?&]pass(?:word)?=", re.IGNORECASE)
 
 app = create_group_app("notify", "Send alerts to email, Slack, Telegram, ntfy or a webhook.")
 
@@ -32,7 +38,7 @@ app = create_group_app("notify", "Send alerts to email, Slack, Telegram, ntfy or
     "add",
     epilog=format_examples(
         "fairlead notify add - < url.txt   # keeps the URL out of the shell's history",
-        "fairlead notify add 'mailtos://fleet@example.com:PASSWORD@smtp.example.com?to=ops@example.com'",
+        "fairlead notify add 'mailtos://fleet@example.com@smtp.example.com?to=ops@example.com'  # password prompt",
         "fairlead notify add https://hooks.slack.com/services/T000/B000/TOKEN --name slack",
         "fairlead notify add tgram://BOT_TOKEN/CHAT_ID",
         "fairlead notify add ntfys://ntfy.sh/TOPIC",
@@ -67,13 +73,23 @@ def add(
     The controller stores the URL only if the service accepts the test message. The URL is encrypted at rest and is
     never shown. A heartbeat service alerts you when the requests stop, which covers the loss of all servers.
     """
-    secret = read_stream_text(sys.stdin.buffer, "stdin").strip() if url == "-" else url
+    secret = read_stream_text(sys.stdin.buffer, "stdin").strip() if url == "-" else _add_mail_password(url)
     request = pb.AddDestinationRequest(
         name=_check_name(name), url=secret, heartbeat=heartbeat, skip_test=skip_test, tenant=_check_name(tenant)
     )
     added = run_with_client(context, partial(_add_destination, request)).destination
     note = "" if skip_test else f" The service accepted a test {'request' if heartbeat else 'message'}."
     print_result(output, to_plain(added), lambda: f"Added destination {added.name}.{note}")
+
+
+def _add_mail_password(url: str) -> str:
+    """Prompt for the password that an email URL omits, and percent-encode it. An empty answer changes nothing."""
+    user = _MAIL_USER.match(url)
+    if user is None or _PASSWORD_OPTION.search(url) or not is_interactive():
+        return url
+    prompt = partial(typer.prompt, "SMTP password", default="", show_default=False, hide_input=True, err=True)
+    password = run_prompt(prompt, "")
+    return f"{user[0]}:{quote(password, safe='')}{url[user.end() :]}" if password else url
 
 
 async def _add_destination(request: pb.AddDestinationRequest, client: Client) -> pb.AddDestinationResponse:

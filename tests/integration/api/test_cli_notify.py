@@ -62,6 +62,25 @@ def test_a_url_that_version_0_5_0_stored_is_not_added_twice(fairlead, beside, re
     assert [item["name"] for item in read_settings(fairlead)["destinations"]] == ["hook"]
 
 
+@pytest.mark.parametrize(("user", "password"), [("fleet", "a%41/b%2541"), ("fleet@example.test", "25/p@w.x/y?to=%2F")])
+def test_a_prompted_mail_password_needs_no_encoding(fairlead, receivers, monkeypatch, user, password):
+    monkeypatch.setattr("fairlead_cli.commands.notify.is_interactive", lambda: True)
+    monkeypatch.setattr("typer.prompt", lambda *_, **__: password)
+    assert fairlead("notify", "add", receivers.smtp_url.replace("://", f"://{user}@")).code == 0
+    assert receivers.logins == [(user, password)]
+
+
+@pytest.mark.parametrize(
+    ("login", "option", "is_terminal"),
+    [("", "", True), ("a:p@", "", True), ("a@b.test:1/p@", "", True), ("a@", "&pass=p", True), ("a@", "", False)],
+)
+def test_no_other_mail_url_causes_a_prompt(fairlead, receivers, monkeypatch, login, option, is_terminal):
+    monkeypatch.setattr("fairlead_cli.commands.notify.is_interactive", lambda: is_terminal)
+    monkeypatch.setattr("typer.prompt", lambda *_, **__: pytest.fail("prompted"))
+    url = receivers.smtp_url.replace("://", f"://{login}") + option
+    assert fairlead("notify", "add", url, "--skip-test").code == 0
+
+
 def test_silences(fairlead):
     fairlead("notify", "silence", "2h", "--code", "typo").expect_error("code")
     fairlead("notify", "silence", "2h", "--node", "typo").expect_error("typo")
