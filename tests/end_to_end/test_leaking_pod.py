@@ -16,11 +16,11 @@ from fairlead_agent.host.priorities import compute_cpu_weight
 from fairlead_agent.runtime.container_spec import OOM_SCORE
 from fairlead_cli.lab.host import docker, machine
 from fairlead_cli.lab.names import Lab
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_testing.lab.installed_cluster import GREETING
 from fairlead_testing.lab.small_server import install_small_server
 from fairlead_testing.lab.systemd_servers import cut_power
 from fairlead_testing.lab.workloads import build_pod, eventually, fetch_page
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 LAB = Lab("leak", 1)
 GIBIBYTES = 3

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_wire.errors import Problem
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 _UNITS = {"cpu": "m", "memory": "Mi", "storage": "Mi", "pods": "", "scratch": "Mi"}
 """The unit in which each quota is divided."""

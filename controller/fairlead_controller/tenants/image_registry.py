@@ -38,7 +38,6 @@ from fairlead_controller.model.fleet_image import (
     ImageInventory,
     TaggedImages,
 )
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_controller.tenants.decisions.image_manifests import (
     MAX_CONFIG_BYTES,
     check_layers,
@@ -62,6 +61,7 @@ from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refuse
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.layout import parse_digest_hex
 from fairlead_wire.images.tenant_names import PRIVATE_LAYER_TRAILER
+from fairlead_wire.kubernetes.quantities import parse_quantity
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import TenantScope
 from fairlead_wire.util.cancellation import run_shielded

@@ -12,9 +12,9 @@ from fairlead_controller.model.backups.volumes import (
     VolumePhase,
 )
 from fairlead_controller.plan.operations.volumes import HISTORY_SECONDS
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_controller.volumes.tenant_errors import ClaimRefused
 from fairlead_wire.display.formatting import format_size
+from fairlead_wire.kubernetes.quantities import parse_quantity
 from fairlead_wire.reasons import Reason
 
 MAX_HOURLY_REQUESTS = 10

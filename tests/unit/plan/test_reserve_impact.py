@@ -9,10 +9,10 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.desired.components.kubelet import CONFIG_PATH
 from fairlead_controller.plan.impact import reserves
 from fairlead_controller.plan.impact.pod_fit import Pod
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_controller.plan.validation.preflight.system import CONTROL_PLANE_MEMORY
 from fairlead_testing.planner import cluster_objects
 from fairlead_testing.planner.world import World, build_cluster, build_node
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 OLD, NEW = Edition.LEAK_GUARD, Edition.APPLICATION_UPTIME
 ALLOCATABLE = {"status": {"allocatable": {"cpu": "1600m", "memory": "2048Mi"}}}

@@ -6,7 +6,7 @@ import pytest
 
 from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_violations
-from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 
 def make_container(**fields):

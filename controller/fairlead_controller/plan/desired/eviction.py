@@ -10,7 +10,7 @@ from decimal import Decimal
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
 from fairlead_controller.plan.desired.rendering import split_flag_list
-from fairlead_controller.plan.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN, parse_quantity
+from fairlead_wire.kubernetes.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN, parse_quantity
 
 _THRESHOLD = re.compile(f"{QUANTITY_PATTERN}|{PERCENTAGE_PATTERN}")
 _DISABLED = "100%"  # the kubelet ignores this threshold, like 0%

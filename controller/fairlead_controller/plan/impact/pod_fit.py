@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from fairlead_controller.plan.impact.scheduling import Object, accepts_pod, matches_label_selector, matches_pod
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_wire.kubernetes.object_fields import get_list, get_map
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 Rejections = Iterator[tuple[str, str]]

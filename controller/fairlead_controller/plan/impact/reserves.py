@@ -24,9 +24,9 @@ from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact.pod_fit import Pod
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import Document
-from fairlead_controller.plan.quantities import QUANTITY_PATTERN, parse_quantity
 from fairlead_controller.plan.rollout.node_diff import compute_cluster_diff
 from fairlead_wire.kubernetes.object_fields import get_map
+from fairlead_wire.kubernetes.quantities import QUANTITY_PATTERN, parse_quantity
 from fairlead_wire.protocol.assignment import Assignment
 
 _FLAG_BY_SETTING = {"kubeReserved": "--kube-reserved", "systemReserved": "--system-reserved"}

@@ -10,7 +10,7 @@ from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.node import Claim
 from fairlead_controller.plan.desired.context import build_cluster_context, build_node_context
 from fairlead_controller.plan.placement.nodes import place_nodes
-from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 _UNITS = {"cpu": ("CPUs", 1), "memory": ("GiB of memory", 2**30)}
 

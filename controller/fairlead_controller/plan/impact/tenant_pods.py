@@ -16,7 +16,7 @@ from fairlead_controller.plan.desired.addons.tenant_rules import ALLOWED_VOLUME_
 from fairlead_controller.plan.desired.addons.tenants import DEFAULT_LIMITS, DEFAULT_REQUESTS
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL
 from fairlead_controller.plan.k8s_objects import Document
-from fairlead_controller.plan.quantities import parse_quantity
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 _BASELINE_CAPABILITIES = (
     "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT"

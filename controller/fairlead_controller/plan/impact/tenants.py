@@ -39,9 +39,9 @@ from fairlead_controller.plan.impact.tenant_pods import (
 )
 from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_name
 from fairlead_controller.plan.k8s_objects import Document
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_controller.plan.tenant_quotas import list_namespace_settings
 from fairlead_wire.kubernetes.ingress_keys import REMEDY, KeyIndex, find_reserved_keys
+from fairlead_wire.kubernetes.quantities import parse_quantity
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 _WORKLOADS = {

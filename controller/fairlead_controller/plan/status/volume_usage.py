@@ -14,7 +14,7 @@ from fairlead_controller.model.backups.volumes import VolumeAction, VolumeInvent
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.volume_usage import UsageState, VolumeDirectory, VolumeUsage
 from fairlead_controller.plan.desired.addons.tenant_limits import enforces_volume_sizes
-from fairlead_controller.plan.quantities import QUANTITY_PATTERN, parse_quantity
+from fairlead_wire.kubernetes.quantities import QUANTITY_PATTERN, parse_quantity
 from fairlead_wire.protocol.volumes import COPIES_DIRECTORY
 
 _MAX_BYTES = 2**63 - 1

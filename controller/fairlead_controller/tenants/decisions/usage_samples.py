@@ -12,10 +12,10 @@ from fairlead_controller.model.backups.volumes import VolumeInventory
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.tenant_usage import Amounts, TenantSample
 from fairlead_controller.model.volume_usage import UsageState
-from fairlead_controller.plan.quantities import QUANTITY_PATTERN, parse_quantity
 from fairlead_controller.plan.status.volume_usage import attribute_usage
 from fairlead_wire.applications.fields import get_time
 from fairlead_wire.kubernetes.object_fields import get_list
+from fairlead_wire.kubernetes.quantities import QUANTITY_PATTERN, parse_quantity
 
 MAX_MEASUREMENT_AGE_SECONDS = 13 * 3600
 """Agents measure each volume about every 12 hours or sooner. An older size is probably from an offline node."""

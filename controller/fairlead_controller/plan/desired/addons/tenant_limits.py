@@ -15,8 +15,8 @@ from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons import admission
 from fairlead_controller.plan.desired.addons.tenant_rules import IS_NOT_CLUSTER_ADMIN, TENANT_LABEL
 from fairlead_controller.plan.k8s_objects import Document
-from fairlead_controller.plan.quantities import parse_quantity
 from fairlead_wire.errors import Problem
+from fairlead_wire.kubernetes.quantities import parse_quantity
 
 SCRATCH = "ephemeral-storage"
 DEFAULT_SCRATCH_LIMIT = "1Gi"

@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from fairlead_controller.model.spec_sections.nodes import ComponentOptions
 from fairlead_controller.plan.desired.components.component_spec import split_names
 from fairlead_controller.plan.desired.rendering import split_flag_list
-from fairlead_controller.plan.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN
+from fairlead_wire.kubernetes.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN
 
 
 @dataclass(frozen=True)
