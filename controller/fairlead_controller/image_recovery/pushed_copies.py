@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from fairlead.agent.v1 import images_pb2, session_pb2
-from fairlead_controller.model.fleet_image import FleetImage, TaggedImages, UncopiedImages
+from fairlead_controller.model.fleet_image import FleetImage, ImageInventory, TaggedImages, UncopiedImages
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import is_pushed_image
 from fairlead_controller.store.port import Store
@@ -33,6 +33,13 @@ def list_pushed_images(tags: TaggedImages) -> list[FleetImage]:
     """Return the users' images of all platforms, newest first and tenants' last. A full disk leaves out the last."""
     images = (image for name in filter(is_pushed_image, tags) for image in tags[name].values())
     return sorted(images, key=lambda image: (is_tenant_image(image.reference), -image.put_at))
+
+
+def _list_kept_images(inventory: ImageInventory) -> list[FleetImage]:
+    """Return the pushed images, and then the superseded builds that `fairlead deploy` can have pinned by digest."""
+    superseded = inventory.builds.keys() - inventory.current_builds.keys()
+    builds = {name: inventory.builds[name] for name in sorted(superseded) if is_tenant_image(name)}
+    return list_pushed_images(inventory.tags) + list_pushed_images(builds)
 
 
 class PushedImageCopies:
@@ -71,7 +78,7 @@ class PushedImageCopies:
         for node_id in self._digests.keys() - holder_ids:
             del self._digests[node_id]
             self._failures.pop(node_id, None)
-        await self.copy(list_pushed_images(self._images.expected.tags), is_complete=True)
+        await self.copy(_list_kept_images(self._images.expected), is_complete=True)
 
     async def copy(self, images: Sequence[FleetImage], is_complete: bool = False) -> Mapping[str, str]:
         """Store images on the holders. Return each holder's failure by node name, which is empty after a success."""
@@ -96,7 +103,7 @@ class PushedImageCopies:
 
     def _list_eviction_order(self) -> list[str]:
         """Return the digests of pushed images, least important first. Lost images keep their copies."""
-        by_priority = dict.fromkeys(image.digest for image in list_pushed_images(self._images.inventory.tags))
+        by_priority = dict.fromkeys(image.digest for image in _list_kept_images(self._images.inventory))
         return list(reversed(by_priority))
 
     async def _copy_to(self, node: Node, images: Sequence[FleetImage], is_complete: bool) -> str:
@@ -118,7 +125,7 @@ class PushedImageCopies:
             return error.message
         kept = result.kept_images
         copied -= {image.digest for image in images}
-        copied &= {image.digest for image in list_pushed_images(self._images.expected.tags)}
+        copied &= {image.digest for image in _list_kept_images(self._images.expected)}
         copied.update(kept.digests)
         if kept.failure or is_complete:
             self._failures[node.id] = kept.failure

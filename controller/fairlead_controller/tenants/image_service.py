@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from fairlead.api.v1 import images_pb2
@@ -17,6 +19,7 @@ from fairlead_controller.api.views.image_messages import (
     describe_deletion,
 )
 from fairlead_controller.model.fleet_image import ImageDeletion
+from fairlead_controller.store.port import Repositories
 from fairlead_controller.tenants.decisions.image_quota import count_image_bytes, format_image_prefix
 from fairlead_controller.tenants.image_registry import TenantImages, get_quota_bytes
 from fairlead_controller.wiring.ports import FleetImages
@@ -46,7 +49,7 @@ class MemberImageService:
     async def ListFleetImages(
         self, request: images_pb2.ListFleetImagesRequest, context: Any
     ) -> images_pb2.ListFleetImagesResponse:
-        """Return the tenant's images and its quota."""
+        """Return the tenant's images, its quota and the platforms of its cluster."""
         tenant = _get_tenant()
         images = self._images
         response = build_image_list(images, request.show_builds, format_image_prefix(tenant))
@@ -56,6 +59,7 @@ class MemberImageService:
         runtimes = {spec.runtime, *(pool.runtime for pool in spec.pools.values())}
         if "docker" in runtimes and images.registry:
             response.pull_prefix = f"{images.registry}/"
+        response.node_platforms.extend(await self._core.store.read(partial(_list_node_platforms, tenant.cluster)))
         return response
 
     async def FindMissingBlobs(
@@ -111,6 +115,13 @@ def _get_tenant() -> TenantScope:
     tenant = get_caller().tenant
     assert tenant is not None  # `route_members` sends only the calls of members here
     return tenant
+
+
+def _list_node_platforms(cluster: str, repositories: Repositories) -> list[str]:
+    """Return the platforms of a cluster's nodes, most frequent first."""
+    nodes = (repositories.nodes.get(claim.node_id) for claim in repositories.claims.all() if claim.cluster == cluster)
+    counts = Counter(node.platform for node in nodes if node and not node.revoked)
+    return sorted(counts, key=lambda platform: (-counts[platform], platform))
 
 
 def _hide_nodes(response: images_pb2.VerifyFleetImageResponse) -> images_pb2.VerifyFleetImageResponse:

@@ -26,6 +26,7 @@ from fairlead_cli.local_state import contexts
 from fairlead_controller.image_recovery.pushed_copies import list_pushed_images
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.fleet_image import PlatformImages
+from fairlead_controller.model.node import Claim, NodeRole
 from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import AWAITING_CONFIRMATION, DISCARDING, HALTED, PhasedOperation
 from fairlead_controller.tenants import image_registry as tenant_images
@@ -172,6 +173,18 @@ def test_member_sees_and_changes_only_the_own_prefix(beside: ThreadedServer, sho
         assert kind is Denied
     assert len(beside.server.images.all()) == 3
     assert "lab-1" not in str(verify(f"{SHOP}web:1"))
+
+
+def test_member_gets_the_platforms_of_the_own_cluster_by_frequency(beside: ThreadedServer, shop: Member) -> None:
+    def add_nodes(repositories: Any) -> None:
+        [first] = repositories.nodes.all()
+        for number, architecture in enumerate(("arm64", "arm64", "riscv64"), 2):
+            facts = replace(first.facts, architecture=architecture)
+            repositories.nodes.put(replace(first, id=f"id-{number}", name=f"lab-{number}", facts=facts))
+        repositories.claims.add_many([Claim(f"id-{number}", "lab", NodeRole.WORKER, number) for number in (2, 3)])
+
+    beside.do(beside.server.store.write(add_nodes))
+    assert shop.call("ListFleetImages", pb.ListFleetImagesRequest()).node_platforms == ["linux/arm64", "linux/amd64"]
 
 
 def test_blobs_of_others_look_missing_and_must_be_uploaded(beside: ThreadedServer, shop: Member, blog: Member) -> None:

@@ -190,6 +190,19 @@ async def test_image_that_no_pod_has_used_survives_the_controller(fleet: Fleet, 
     assert [stored.digest for stored in fleet.server.images.get_platform_images(SHOP).values()] == [image.digest]
 
 
+async def test_replaced_image_of_a_namespace_without_a_tenant_survives_the_controller(fleet: Fleet) -> None:
+    reference = "lab.fairlead.internal/plain/web:latest"
+    await upload_image(fleet.server.images, reference, FIRST)  # as if before these nodes became the holders
+    assert list((await fleet.push(reference, SECOND)).copy_nodes) == HOLDERS
+    await fleet.server.deps.pushed_copies.refresh()
+    await fleet.lose_images()
+
+    dispatch = fleet.server.dispatch
+    await RegistryRefill(fleet.server.images, dispatch.relays, dispatch.sessions.get_connected_ids, float).advance()
+    await verify_image(fleet.server.deps, reference)
+    assert {FIRST.digest, SECOND.digest} <= {image.digest for image in fleet.agents[2].pod_sources.images.values()}
+
+
 async def test_former_holder_keeps_its_seed_while_a_pushed_image_is_lost(fleet: Fleet) -> None:
     seeds, node = fleet.server.dispatch.sessions.seeds, fleet.list_nodes()[1]
     assert not (await seeds.get_image_sources(node)).seeding.wanted, "the images of bundles need no holder's seed"

@@ -164,6 +164,7 @@ class ListFleetImagesResponse(_message.Message):
     REFILLING_FIELD_NUMBER: _builtins.int
     QUOTA_BYTES_FIELD_NUMBER: _builtins.int
     PULL_PREFIX_FIELD_NUMBER: _builtins.int
+    NODE_PLATFORMS_FIELD_NUMBER: _builtins.int
     registry: _builtins.str
     """The endpoint of the fleet registry, in the format `HOST:PORT`. Empty if the controller does not run a registry."""
     size_bytes: _builtins.int
@@ -192,6 +193,12 @@ class ListFleetImagesResponse(_message.Message):
     def lost_images(self) -> _containers.RepeatedCompositeFieldContainer[Global___FleetImage]:
         """The images that the controller's database lists, but whose files the fleet registry has lost."""
 
+    @_builtins.property
+    def node_platforms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For a tenant's member: the platforms of the nodes in the tenant's cluster, such as `linux/amd64`. The most frequent
+        platform is first.
+        """
+
     def __init__(
         self,
         *,
@@ -204,10 +211,11 @@ class ListFleetImagesResponse(_message.Message):
         refilling: _builtins.bool = ...,
         quota_bytes: _builtins.int = ...,
         pull_prefix: _builtins.str = ...,
+        node_platforms: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "lost_images", b"lost_images", "pull_prefix", b"pull_prefix", "quota_bytes", b"quota_bytes", "refilling", b"refilling", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes", "stores_platforms", b"stores_platforms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["images", b"images", "lost_images", b"lost_images", "node_platforms", b"node_platforms", "pull_prefix", b"pull_prefix", "quota_bytes", b"quota_bytes", "refilling", b"refilling", "registry", b"registry", "seeds", b"seeds", "size_bytes", b"size_bytes", "stores_platforms", b"stores_platforms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
