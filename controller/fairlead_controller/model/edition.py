@@ -55,7 +55,8 @@ class Edition(IntEnum):
     VERSION_0_6 = 19
     """The ACME issuer does not redirect the requests of a trusted proxy that terminates TLS.
 
-    Traefik serves request metrics, and tenants' pods reach only its ports 80 and 443.
+    Traefik serves request metrics, and tenants' pods reach only its ports 80 and 443. Cluster DNS accepts underscores
+    for the hyphens in a Service's name.
     """
 
 

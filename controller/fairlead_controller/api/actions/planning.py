@@ -38,13 +38,13 @@ from fairlead_controller.plan.desired.image_pins import (
 )
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact.network import (
+    list_dns_notes,
     list_exclusion_notes,
     list_firewall_notes,
     list_ingress_notes,
     list_leak_guard_notes,
     list_network_notes,
     list_tenant_site_notes,
-    list_zone_notes,
 )
 from fairlead_controller.plan.impact.pools import list_pool_notes
 from fairlead_controller.plan.impact.protections import keep_protections, keep_unlimited_tenants, list_tenant_notes
@@ -301,7 +301,7 @@ def _complete_plan(draft: Plan, last_applied: Cluster | None, others: Sequence[C
         *list_exclusion_notes(newest, candidate),
         *list_ingress_notes(newest, candidate, state.fleet),
         *list_tenant_site_notes(newest, candidate, state.fleet),
-        *list_zone_notes(newest, candidate),
+        *list_dns_notes(newest, candidate),
     )
     source = _add_notes(source, (*list_pool_notes(newest, candidate, state.fleet), *network_notes))
     state, encryption_notes = preview_encryption(newest, state)

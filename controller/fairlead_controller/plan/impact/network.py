@@ -141,10 +141,12 @@ def list_tenant_site_notes(previous: Cluster | None, cluster: Cluster, fleet: Fl
         )
 
 
-def list_zone_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
-    """Yield a note if new DNS zones can hide upstream records that the cluster's pods already use."""
+def list_dns_notes(previous: Cluster | None, cluster: Cluster) -> Iterator[str]:
+    """Yield a note if more names resolve, or if new DNS zones can hide upstream records that pods already use."""
     if previous is None:
         return
+    if previous.edition < Edition.VERSION_0_6 <= cluster.edition:
+        yield "DNS: a Service such as my-db also resolves as my_db, which Compose projects need."
     if added := sorted(cluster.spec.spec.dns.zones.keys() - previous.spec.spec.dns.zones.keys()):
         yield (
             f"DNS: names in {join_names(added)} are no longer forwarded to upstream servers, so pods can resolve only "

@@ -37,6 +37,7 @@ PRIVATE_CIDRS = (
     IPv4Network("192.168.0.0/16"),
 )
 """Addresses that are not routed on the internet. CoreDNS listens only on IPv4."""
+MAX_UNDERSCORES = 4
 HOST_RESOLV_CONF = "/etc/resolv.conf"
 START_TIMEOUT_SECONDS = 300
 """CoreDNS is ready only after an API server has authorized it and sent the Services and Endpoints."""
@@ -119,6 +120,7 @@ def _render_main_block(node: NodeContext, forward: str, nsid: str = "") -> str:
 {nsid}{_render_metrics_line(node)}{_render_acl_block(node)}\
     health {ports.LOCALHOST}:{ports.COREDNS_HEALTH}
     ready {ports.LOCALHOST}:{ports.COREDNS_READY}
+{_render_underscore_rules(node)}\
     kubernetes {domain} in-addr.arpa ip6.arpa {{
         kubeconfig {kubeconfig.get_path(COREDNS)}
         pods insecure
@@ -131,6 +133,25 @@ def _render_main_block(node: NodeContext, forward: str, nsid: str = "") -> str:
     loadbalance
 }}
 """
+
+
+def _render_underscore_rules(node: NodeContext) -> str:
+    """Render the rules that resolve a Compose service such as `my_db` to the Service `my-db`.
+
+    A rule cannot replace every match, so each number of underscores has a rule. `answer auto` restores the queried
+    name, which resolvers require, but only in lowercase records. The rule without an underscore keeps other records
+    out of the cache. Every source build has had the `rewrite` plugin, so a reload is safe.
+    """
+    if node.edition < Edition.VERSION_0_6:
+        return ""
+    zone = f"svc.{node.cluster.spec.spec.network.domain}".replace(".", "[.]")
+    rules = []
+    for count in range(MAX_UNDERSCORES + 1):
+        pattern = "^([^._]+)" + "_([^._]*)" * count + f"([.][^._]+[.]{zone})[.]$"
+        *words, suffix = (f"{{{group}}}" for group in range(1, count + 3))
+        replacement = "-".join(words) + suffix
+        rules.append(f"    rewrite stop name regex {pattern} {replacement} answer auto\n")
+    return "".join(rules)
 
 
 def _build_acl_files(node: NodeContext) -> tuple[FileSpec, ...]:
