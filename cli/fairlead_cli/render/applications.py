@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from fairlead.api.v1 import applications_pb2, clusters_pb2
 from fairlead_cli.render.tables import format_table
+from fairlead_wire.applications.fields import format_list
 from fairlead_wire.display.applications import (
     describe_certificate,
     describe_data,
@@ -29,10 +30,11 @@ def collect_summaries(clusters: Sequence[clusters_pb2.Cluster]) -> Summaries:
 
 
 def format_applications(summaries: Summaries, now: float) -> Iterator[str]:
-    """Yield the table of sites, the workloads that are not ready, and the clusters that could not be read."""
+    """Yield the table of sites, the workloads that are not ready, notes, and the clusters that could not be read."""
     yield from filter(None, (describe_outdated_report(item, cluster, now) for cluster, item in summaries.items()))
     yield _format_sites(summaries, now)
     yield _format_workloads(summaries)
+    yield from _describe_missing_probes(summaries)
     for cluster, summary in summaries.items():
         if summary.error:
             yield f"The sites and workloads of cluster {cluster} are unknown. {summary.error}"
@@ -52,6 +54,18 @@ def _format_sites(summaries: Summaries, now: float) -> str:
             counts = (site.recent_requests.total, site.recent_requests.server_errors)
             row += map(str, counts) if site.recent_requests.measured else ("-", "-")
     return _format_rows(headers, rows, sum(summary.total_sites for summary in summaries.values()), len(summaries) > 1)
+
+
+def _describe_missing_probes(summaries: Summaries) -> Iterator[str]:
+    """Yield a note for each cluster in which a site's pods have no readiness probe."""
+    for cluster, summary in summaries.items():
+        if workloads := sorted({site.unprobed_workload for site in summary.sites} - {""}):
+            where = f" in cluster {cluster}" if len(summaries) > 1 else ""
+            yield (
+                f"Note: a broken release can take a site down, because these workloads{where} have no readiness "
+                f"probe: {format_list(workloads)}.\n"
+                "  → Add `readinessProbe: {tcpSocket: {port: PORT}}` to the container that serves the site."
+            )
 
 
 def _format_workloads(summaries: Summaries) -> str:

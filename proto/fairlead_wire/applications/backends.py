@@ -43,6 +43,7 @@ class Backend:
     workloads: frozenset[WorkloadKey] = frozenset()
     target: PodPort | None = None
     description: str = ""
+    unprobed_workloads: frozenset[WorkloadKey] = frozenset()
 
 
 @dataclass
@@ -118,7 +119,8 @@ class BackendTracer:
         pods = self._pods.select(key[0], service.selector)
         ready = sorted((pod for pod in pods if pod.trouble is None), key=lambda pod: (pod.ready_at, pod.key))
         workloads = {pod.workload for pod in pods if pod.workload} | {*self._templates.select(key[0], service.selector)}
-        backend = Backend(None, frozenset(pod.key for pod in ready), frozenset(workloads))
+        unprobed = frozenset(pod.workload for pod in ready if pod.workload and not pod.has_probe)
+        backend = Backend(None, frozenset(pod.key for pod in ready), frozenset(workloads), unprobed_workloads=unprobed)
         service_port = next((item for item in service.ports if port in (item.name, item.number)), None)
         if service_port is None:
             return replace(backend, diagnosis=_explain_missing_port(key, service, port))

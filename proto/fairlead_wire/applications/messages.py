@@ -37,6 +37,7 @@ def _build_site(site: AppReport) -> applications_pb2.Site:
         desired_pods=site.desired_pods,
         certificate_expire_time=_convert_time(site.certificate_expires_at),
         problem=describe_cause(site.diagnosis),
+        unprobed_workload=site.unprobed_workload,
     )
     if site.traffic.is_measured:
         message.recent_requests.measured = True

@@ -55,6 +55,7 @@ class Pod:
     """A pod that has not finished. `trouble` is None if it is ready. `ports` has the declared TCP ports by name.
 
     `placement` is None if a volume or an affinity can tie the pod to its node. `job` is the name of its Job, if any.
+    `has_probe` is whether a probe of the application must succeed before the pod is ready.
     """
 
     key: Key
@@ -69,6 +70,7 @@ class Pod:
     trouble: PodTrouble | None
     placement: Placement | None = None
     job: str = ""
+    has_probe: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,7 +212,13 @@ def read_pod(pod: Document, now: float) -> Pod | None:
         read_trouble(pod, now),
         read_placement(spec),
         controller["name"] if controller.get("kind") == "Job" else "",
+        any(map(_has_probe, containers)),
     )
+
+
+def _has_probe(container: Document) -> bool:
+    """Ignore the probes of a service mesh, which do not check the application."""
+    return container["name"] not in _PROXIES and bool(container.get("readinessProbe") or container.get("startupProbe"))
 
 
 def _read_labels(document: Document) -> Labels:

@@ -92,7 +92,9 @@ class SiteAssessor:
         sole = {key for link in links if len(link.backend.workloads) == 1 for key in link.backend.workloads}
         report = AppReport(SITE, host, state, ready, desired, diagnosis, expires_at, notes, traffic)
         nodes = self._list_nodes(links) if ready <= MAX_LOCATED_PODS else ()
-        return replace(report, colocated_workload=min(map(str, sole & self._colocated), default=""), nodes=nodes)
+        colocated = min(map(str, sole & self._colocated), default="")
+        unprobed = min((str(key) for link in links for key in link.backend.unprobed_workloads), default="")
+        return replace(report, colocated_workload=colocated, nodes=nodes, unprobed_workload=unprobed)
 
     def _list_nodes(self, links: Sequence[_Link]) -> tuple[str, ...]:
         return tuple(sorted({self._pod_nodes[pod] for link in links for pod in link.backend.ready_pods}))

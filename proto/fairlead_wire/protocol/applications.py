@@ -143,6 +143,7 @@ class AppReport:
     traffic: Traffic = field(default_factory=Traffic)
     colocated_workload: str = ""
     nodes: tuple[str, ...] = ()
+    unprobed_workload: str = ""
 
     @property
     def awaits_first_pod(self) -> bool:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead.agent.v1 import applications_pb2
+from fairlead_cli.render.applications import format_applications
 from fairlead_controller.plan.status import visitor_concerns
 from fairlead_controller.plan.status.application_concerns import is_cut
 from fairlead_controller.plan.status.site_traffic import RouterIndex
@@ -31,10 +32,18 @@ from fairlead_testing.applications.pods import (
     waiting,
 )
 from fairlead_wire.applications import routers, summary
+from fairlead_wire.applications.messages import build_summary_message
 from fairlead_wire.applications.reading import read_objects
 from fairlead_wire.applications.routers import parse_counters
-from fairlead_wire.protocol.applications import RouterCounter, SiteTraffic, SummaryRequest, TenantNamespaces, Traffic
-from fairlead_wire.protocol.codec import to_message
+from fairlead_wire.protocol.applications import (
+    ApplicationReport,
+    RouterCounter,
+    SiteTraffic,
+    SummaryRequest,
+    TenantNamespaces,
+    Traffic,
+)
+from fairlead_wire.protocol.codec import from_message, to_message
 
 TENANTS = (TenantNamespaces("shop", ("shop",)), TenantNamespaces("blog", ("blog",)))
 REQUEST = SummaryRequest(knows_addons=True, has_ingress=True, tenants=TENANTS)
@@ -286,3 +295,35 @@ async def test_a_cron_job_fails_if_its_active_run_cannot_start(codes, pod):
     report = await summarize(build_cron_job(status={**SCHEDULED, "active": [{}]}), build_job("", 900), pod)
     for failed in (report.failed_cron_jobs, report.tenants[0].failed_cron_jobs):
         assert [item.diagnosis.code for item in failed] == codes
+
+
+PROBE = {"tcpSocket": {"port": 8080}}
+UNPROBED = {"readinessProbe": None}
+
+
+def build_pod_with_sidecar(name):
+    pod = build_pod(container=UNPROBED)
+    pod["spec"]["containers"].append({"name": name, "readinessProbe": PROBE})
+    return pod
+
+
+@pytest.mark.parametrize(
+    ("pod", "is_noted"),
+    [
+        (build_pod(), False),
+        (build_pod(container=UNPROBED), True),
+        (build_pod(container={**UNPROBED, "livenessProbe": PROBE}), True),
+        (build_pod(container={**UNPROBED, "startupProbe": PROBE}), False),
+        (build_pod_with_sidecar("nginx"), False),
+        (build_pod_with_sidecar("istio-proxy"), True),
+        (build_pod(container=UNPROBED, app="shop/worker"), False),
+    ],
+)
+async def test_status_notes_a_site_without_a_readiness_probe_and_changes_nothing_else(pod, is_noted):
+    report = from_message(to_message(await summarize(pod), applications_pb2.ApplicationReport), ApplicationReport)
+    healthy = (await summarize()).sites[0]
+    assert replace(report.sites[0], unprobed_workload="") == healthy
+    for part in (report, report.tenants[0]):
+        message = build_summary_message(part)
+        assert message.sites[0].unprobed_workload == ("Deployment shop/web" if is_noted else "")
+        assert ("Deployment shop/web" in "".join(format_applications({"lab": message}, NOW))) == is_noted

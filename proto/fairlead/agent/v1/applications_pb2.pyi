@@ -504,6 +504,7 @@ class AppReport(_message.Message):
     TRAFFIC_FIELD_NUMBER: _builtins.int
     COLOCATED_WORKLOAD_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
+    UNPROBED_WORKLOAD_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """`Site`, `Service`, or the kind of the workload."""
     name: _builtins.str
@@ -518,6 +519,8 @@ class AppReport(_message.Message):
     """The Unix time at which a site's certificate expires. 0 if it has none."""
     colocated_workload: _builtins.str
     """A site's workload whose replicas share one node although they could use another, as `KIND NAMESPACE/NAME`."""
+    unprobed_workload: _builtins.str
+    """A site's workload whose pods have no readiness or startup probe, as `KIND NAMESPACE/NAME`."""
     @_builtins.property
     def diagnosis(self) -> Global___Diagnosis:
         """The problem."""
@@ -548,10 +551,11 @@ class AppReport(_message.Message):
         traffic: Global___Traffic | None = ...,
         colocated_workload: _builtins.str = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
+        unprobed_workload: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["diagnosis", b"diagnosis", "traffic", b"traffic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "colocated_workload", b"colocated_workload", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "nodes", b"nodes", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state", "traffic", b"traffic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "colocated_workload", b"colocated_workload", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "nodes", b"nodes", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state", "traffic", b"traffic", "unprobed_workload", b"unprobed_workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/api/v1/applications.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"Y\n\x0eRecentRequests\x12\r\n\x05total\x18\x01 \x01(\x05\x12\x15\n\rserver_errors\x18\x02 \x01(\x05\x12\x10\n\x08measured\x18\x03 \x01(\x08\x12\x0f\n\x07minutes\x18\x04 \x01(\x05\"\xfc\x01\n\x04Site\x12\x10\n\x08hostname\x18\x01 \x01(\t\x12\x30\n\x05state\x18\x02 \x01(\x0e\x32!.fairlead.api.v1.ApplicationState\x12\x12\n\nready_pods\x18\x03 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x04 \x01(\x05\x12;\n\x17\x63\x65rtificate_expire_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07problem\x18\x06 \x01(\t\x12\x38\n\x0frecent_requests\x18\x07 \x01(\x0b\x32\x1f.fairlead.api.v1.RecentRequests\"\x93\x01\n\x08Workload\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x30\n\x05state\x18\x03 \x01(\x0e\x32!.fairlead.api.v1.ApplicationState\x12\x12\n\nready_pods\x18\x04 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x05 \x01(\x05\x12\x0f\n\x07problem\x18\x06 \x01(\t\"\xd4\x02\n\x12\x41pplicationSummary\x12$\n\x05sites\x18\x01 \x03(\x0b\x32\x15.fairlead.api.v1.Site\x12\x13\n\x0btotal_sites\x18\x02 \x01(\x05\x12\x15\n\rfailing_sites\x18\x03 \x01(\x05\x12\x34\n\x11unready_workloads\x18\x04 \x03(\x0b\x32\x19.fairlead.api.v1.Workload\x12\x17\n\x0ftotal_workloads\x18\x05 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x06 \x01(\x05\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x33\n\x10\x66\x61iled_cron_jobs\x18\x08 \x03(\x0b\x32\x19.fairlead.api.v1.Workload\x12\x38\n\x14outdated_report_time\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xc5\x01\n\rOffSiteBackup\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x32\n\x05state\x18\x02 \x01(\x0e\x32#.fairlead.api.v1.OffSiteBackupState\x12/\n\x0b\x62\x61\x63kup_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0btotal_items\x18\x04 \x01(\x05\x12\x17\n\x0f\x62\x61\x63ked_up_items\x18\x05 \x01(\x05\x12\x13\n\x0bhas_setting\x18\x06 \x01(\x08*\xca\x01\n\x10\x41pplicationState\x12!\n\x1d\x41PPLICATION_STATE_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41PPLICATION_STATE_UP\x10\x01\x12\x1e\n\x1a\x41PPLICATION_STATE_STARTING\x10\x02\x12\x1d\n\x19\x41PPLICATION_STATE_STOPPED\x10\x03\x12\x1e\n\x1a\x41PPLICATION_STATE_DEGRADED\x10\x04\x12\x1a\n\x16\x41PPLICATION_STATE_DOWN\x10\x05*\xaf\x01\n\x12OffSiteBackupState\x12%\n!OFF_SITE_BACKUP_STATE_UNSPECIFIED\x10\x00\x12$\n OFF_SITE_BACKUP_STATE_NO_STORAGE\x10\x01\x12\'\n#OFF_SITE_BACKUP_STATE_NOT_SCHEDULED\x10\x02\x12#\n\x1fOFF_SITE_BACKUP_STATE_SCHEDULED\x10\x03\x42\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/api/v1/applications.proto\x12\x0f\x66\x61irlead.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"Y\n\x0eRecentRequests\x12\r\n\x05total\x18\x01 \x01(\x05\x12\x15\n\rserver_errors\x18\x02 \x01(\x05\x12\x10\n\x08measured\x18\x03 \x01(\x08\x12\x0f\n\x07minutes\x18\x04 \x01(\x05\"\x97\x02\n\x04Site\x12\x10\n\x08hostname\x18\x01 \x01(\t\x12\x30\n\x05state\x18\x02 \x01(\x0e\x32!.fairlead.api.v1.ApplicationState\x12\x12\n\nready_pods\x18\x03 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x04 \x01(\x05\x12;\n\x17\x63\x65rtificate_expire_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07problem\x18\x06 \x01(\t\x12\x38\n\x0frecent_requests\x18\x07 \x01(\x0b\x32\x1f.fairlead.api.v1.RecentRequests\x12\x19\n\x11unprobed_workload\x18\x08 \x01(\t\"\x93\x01\n\x08Workload\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x30\n\x05state\x18\x03 \x01(\x0e\x32!.fairlead.api.v1.ApplicationState\x12\x12\n\nready_pods\x18\x04 \x01(\x05\x12\x14\n\x0c\x64\x65sired_pods\x18\x05 \x01(\x05\x12\x0f\n\x07problem\x18\x06 \x01(\t\"\xd4\x02\n\x12\x41pplicationSummary\x12$\n\x05sites\x18\x01 \x03(\x0b\x32\x15.fairlead.api.v1.Site\x12\x13\n\x0btotal_sites\x18\x02 \x01(\x05\x12\x15\n\rfailing_sites\x18\x03 \x01(\x05\x12\x34\n\x11unready_workloads\x18\x04 \x03(\x0b\x32\x19.fairlead.api.v1.Workload\x12\x17\n\x0ftotal_workloads\x18\x05 \x01(\x05\x12\x1f\n\x17total_unready_workloads\x18\x06 \x01(\x05\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x33\n\x10\x66\x61iled_cron_jobs\x18\x08 \x03(\x0b\x32\x19.fairlead.api.v1.Workload\x12\x38\n\x14outdated_report_time\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xc5\x01\n\rOffSiteBackup\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x32\n\x05state\x18\x02 \x01(\x0e\x32#.fairlead.api.v1.OffSiteBackupState\x12/\n\x0b\x62\x61\x63kup_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0btotal_items\x18\x04 \x01(\x05\x12\x17\n\x0f\x62\x61\x63ked_up_items\x18\x05 \x01(\x05\x12\x13\n\x0bhas_setting\x18\x06 \x01(\x08*\xca\x01\n\x10\x41pplicationState\x12!\n\x1d\x41PPLICATION_STATE_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41PPLICATION_STATE_UP\x10\x01\x12\x1e\n\x1a\x41PPLICATION_STATE_STARTING\x10\x02\x12\x1d\n\x19\x41PPLICATION_STATE_STOPPED\x10\x03\x12\x1e\n\x1a\x41PPLICATION_STATE_DEGRADED\x10\x04\x12\x1a\n\x16\x41PPLICATION_STATE_DOWN\x10\x05*\xaf\x01\n\x12OffSiteBackupState\x12%\n!OFF_SITE_BACKUP_STATE_UNSPECIFIED\x10\x00\x12$\n OFF_SITE_BACKUP_STATE_NO_STORAGE\x10\x01\x12\'\n#OFF_SITE_BACKUP_STATE_NOT_SCHEDULED\x10\x02\x12#\n\x1fOFF_SITE_BACKUP_STATE_SCHEDULED\x10\x03\x42\x17Z\x15\x66\x61irlead/api/v1;apiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,18 +33,18 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'fairlead.api.v1.application
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\025fairlead/api/v1;apiv1'
-  _globals['_APPLICATIONSTATE']._serialized_start=1128
-  _globals['_APPLICATIONSTATE']._serialized_end=1330
-  _globals['_OFFSITEBACKUPSTATE']._serialized_start=1333
-  _globals['_OFFSITEBACKUPSTATE']._serialized_end=1508
+  _globals['_APPLICATIONSTATE']._serialized_start=1155
+  _globals['_APPLICATIONSTATE']._serialized_end=1357
+  _globals['_OFFSITEBACKUPSTATE']._serialized_start=1360
+  _globals['_OFFSITEBACKUPSTATE']._serialized_end=1535
   _globals['_RECENTREQUESTS']._serialized_start=88
   _globals['_RECENTREQUESTS']._serialized_end=177
   _globals['_SITE']._serialized_start=180
-  _globals['_SITE']._serialized_end=432
-  _globals['_WORKLOAD']._serialized_start=435
-  _globals['_WORKLOAD']._serialized_end=582
-  _globals['_APPLICATIONSUMMARY']._serialized_start=585
-  _globals['_APPLICATIONSUMMARY']._serialized_end=925
-  _globals['_OFFSITEBACKUP']._serialized_start=928
-  _globals['_OFFSITEBACKUP']._serialized_end=1125
+  _globals['_SITE']._serialized_end=459
+  _globals['_WORKLOAD']._serialized_start=462
+  _globals['_WORKLOAD']._serialized_end=609
+  _globals['_APPLICATIONSUMMARY']._serialized_start=612
+  _globals['_APPLICATIONSUMMARY']._serialized_end=952
+  _globals['_OFFSITEBACKUP']._serialized_start=955
+  _globals['_OFFSITEBACKUP']._serialized_end=1152
 # @@protoc_insertion_point(module_scope)

@@ -131,6 +131,7 @@ class Site(_message.Message):
     CERTIFICATE_EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     PROBLEM_FIELD_NUMBER: _builtins.int
     RECENT_REQUESTS_FIELD_NUMBER: _builtins.int
+    UNPROBED_WORKLOAD_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     """The hostname, or `*` for routes without one."""
     state: Global___ApplicationState.ValueType
@@ -141,6 +142,10 @@ class Site(_message.Message):
     """The number of pods that the workloads behind the site's Services should have."""
     problem: _builtins.str
     """The first broken link between a visitor and the pods, in one sentence. Can be empty."""
+    unprobed_workload: _builtins.str
+    """One of the site's workloads whose pods have no readiness or startup probe, in the format `KIND NAMESPACE/NAME`.
+    Can be empty. This field does not affect the state.
+    """
     @_builtins.property
     def certificate_expire_time(self) -> _timestamp_pb2.Timestamp:
         """The time when the site's certificate expires. Unset if it has none."""
@@ -159,10 +164,11 @@ class Site(_message.Message):
         certificate_expire_time: _timestamp_pb2.Timestamp | None = ...,
         problem: _builtins.str = ...,
         recent_requests: Global___RecentRequests | None = ...,
+        unprobed_workload: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "recent_requests", b"recent_requests"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "desired_pods", b"desired_pods", "hostname", b"hostname", "problem", b"problem", "ready_pods", b"ready_pods", "recent_requests", b"recent_requests", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expire_time", b"certificate_expire_time", "desired_pods", b"desired_pods", "hostname", b"hostname", "problem", b"problem", "ready_pods", b"ready_pods", "recent_requests", b"recent_requests", "state", b"state", "unprobed_workload", b"unprobed_workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
