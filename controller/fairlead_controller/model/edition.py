@@ -56,7 +56,7 @@ class Edition(IntEnum):
     """The ACME issuer does not redirect the requests of a trusted proxy that terminates TLS.
 
     Traefik serves request metrics, and tenants' pods reach only its ports 80 and 443. Cluster DNS accepts underscores
-    for the hyphens in a Service's name.
+    for the hyphens in a Service's name. A tenant's default memory limit is at least the container's request.
     """
 
 

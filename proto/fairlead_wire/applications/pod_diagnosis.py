@@ -261,6 +261,8 @@ def _explain_crash(unready: _UnreadyPod) -> tuple[str, str, str]:
     hint = " While the container is running, add --previous." if trouble.is_running else ""
     if trouble.reason == "OOMKilled":
         limit = f"its memory limit of {trouble.memory_limit}" if trouble.memory_limit else "the node's free memory"
+        if trouble.has_default_limit:
+            limit += ", which is a default because the container sets no limit"
         options = ("-c", trouble.container, "--requests=memory=SIZE", "--limits=memory=SIZE")
         fix = unready.suggest_setting("Raise the container's memory request and limit", "resources", *options)
         return "out-of-memory", f"it uses more than {limit}", fix

@@ -10,6 +10,8 @@ from fairlead_wire.applications.fields import Document, clean_text, find_conditi
 from fairlead_wire.applications.node_state import Toleration, read_tolerations
 from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map, is_pod_ready
 
+LIMIT_RANGER = "kubernetes.io/limit-ranger"
+"""The annotation of a pod that lists the defaults from a LimitRange."""
 MIN_CRASHES = 3
 """An application may exit once or twice while its database starts."""
 SHORT_RUN_SECONDS = 600
@@ -53,7 +55,7 @@ class PodTrouble:
     `since` is a Unix time. `allowance` is the number of seconds that the pod's probes allow for its start. For a crash,
     `reason` and `exit_code` describe the last exit, and `is_running` is whether the container has started again.
     `init_container` is the running init container that the pod waits for. Only an unscheduled pod has `tolerations`
-    and a `node_selector`.
+    and a `node_selector`. `has_default_limit` is whether the container's memory limit comes from a LimitRange.
     """
 
     phase: PodPhase
@@ -68,6 +70,7 @@ class PodTrouble:
     restarts: int = 0
     allowance: float = 0.0
     memory_limit: str = ""
+    has_default_limit: bool = False
     probe: str = ""
     is_running: bool = False
     init_container: str = ""
@@ -101,7 +104,14 @@ def read_trouble(pod: Document, now: float) -> PodTrouble | None:
     candidates = [_read_container(trouble, item, containers.get(item["name"], {}), now) for item in statuses]
     order = list(PodPhase)
     worst = min(filter(None, candidates), key=lambda item: order.index(item.phase), default=None)
-    return worst or replace(trouble, phase=PodPhase.NOT_READY if statuses else PodPhase.CREATING)
+    if worst is None:
+        return replace(trouble, phase=PodPhase.NOT_READY if statuses else PodPhase.CREATING)
+    return replace(worst, has_default_limit=_has_default_limit(pod, worst.container))
+
+
+def _has_default_limit(pod: Document, container: str) -> bool:
+    defaults = f"{get_field(pod, 'metadata', 'annotations', LIMIT_RANGER)};"
+    return any(f"memory limit for {kind} {container};" in defaults for kind in ("container", "init container"))
 
 
 def _find_running_init_container(pod_status: Document) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
@@ -20,6 +21,15 @@ from fairlead_wire.protocol.applications import AppReport, AppState, Diagnosis
 
 SCALED_TO_ZERO = "scaled-to-zero"
 _TERMINATING = "pod-terminating"
+_TENANT_QUOTA = re.compile(r"exceeded quota: tenant, requested: (\S+)")
+"""The message lists only the resources that the request exceeds."""
+_QUOTA_SETTINGS = {
+    "requests.cpu": "cpu",
+    "limits.memory": "memory",
+    "requests.storage": "storage",
+    "limits.ephemeral-storage": "scratch",
+}
+"""The tenant's setting for each resource of its ResourceQuota. The numbers of objects follow from `pods`."""
 
 
 def assess_workloads(objects: ClusterObjects, now: float) -> dict[WorkloadKey, AppReport]:
@@ -156,4 +166,13 @@ def _find_creation_failure(
     since = controller.failing_since or controller.created_at
     # The name of the rejected pod is random, and would change the text on each attempt.
     cause = failure.partition("is forbidden: ")[2] or failure
+    cause += _name_quota_settings(cause)
     return Diagnosis("pod-rejected", (f"{key} cannot create a pod", cause), fix, since, since + FAILURE_SECONDS)
+
+
+def _name_quota_settings(failure: str) -> str:
+    """Return the tenant's settings that a quota rejection refers to, as a suffix, or ""."""
+    match = _TENANT_QUOTA.search(failure)
+    resources = re.findall(r"([^,=]+)=", match[1]) if match else []
+    settings = dict.fromkeys(f"`{_QUOTA_SETTINGS.get(resource, 'pods')}`" for resource in resources)
+    return f" (the tenant's {' and '.join(settings)} in the cluster spec)" if settings else ""

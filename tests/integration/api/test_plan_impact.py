@@ -97,7 +97,7 @@ def test_a_cluster_that_cannot_be_queried_is_reported_as_unknown(plan_change, ag
 
 
 def test_plan_names_objects_that_conflict_with_a_new_tenant(plan_change):
-    large = {"resources": {"requests": {"memory": "512Mi"}}}
+    large = {"resources": {"limits": {"memory": "0"}}}
     owned = {"ownerReferences": [{"kind": "ReplicaSet"}]}
     impacts = plan_change(
         "addons: {}",

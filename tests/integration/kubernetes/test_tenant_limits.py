@@ -10,13 +10,19 @@ from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.plan.desired.addons.tenant_limits import SCRATCH
 from fairlead_controller.plan.desired.certificates import get_tenant_user_name
 from fairlead_testing.lab.plain_control_plane import run_empty_control_plane
-from fairlead_testing.lab.workloads import eventually
+from fairlead_testing.lab.workloads import eventually, wait_for_value
 from fairlead_testing.planner.world import World, build_cluster, build_node
+from fairlead_wire.applications.pod_status import read_trouble
 
 pytestmark = pytest.mark.engine
 
 TENANTS = {
-    "shop": {"priorityClasses": ["batch"], "namespaces": {"staging": {}}},
+    "shop": {
+        "priorityClasses": ["batch"],
+        "namespaces": {"staging": {}},
+        "loadBalancers": 1,
+        "domains": ["shop.test", "shop.example"],
+    },
     "old": {"scratch": "unlimited", "maxObjectSize": "unlimited", "priorityClasses": "unlimited"},
     "strict": {"userNamespaces": True, "bandwidth": "100M"},
 }
@@ -188,6 +194,55 @@ def test_bandwidth_of_a_pod_cannot_be_changed(api):
 def test_new_pod_runs_in_a_user_namespace_only_if_its_tenant_has_the_setting(api, spec):
     assert create(api, "strict", "pods", build_pod(**spec))["spec"]["hostUsers"] is False
     assert create(api, "shop", "pods", build_pod(**spec))["spec"].get("hostUsers", True) is True
+
+
+@pytest.mark.parametrize("field", ["containers", "initContainers"])
+@pytest.mark.parametrize(
+    ("resources", "expected"),
+    [
+        ({}, "256Mi"),
+        ({"requests": {"memory": "100Mi"}}, "256Mi"),
+        ({"requests": {"memory": "1Gi"}}, "1Gi"),
+        ({"requests": {"memory": "1Gi"}, "limits": {"memory": "2Gi"}}, "2Gi"),
+        ({"requests": {"memory": "1Gi"}, "limits": {"memory": "256Mi"}}, None),
+    ],
+)
+def test_default_memory_limit_is_at_least_the_request(api, field, resources, expected):
+    pod = build_pod()
+    pod["spec"][field] = [{"name": "app-2", "image": "nginx"}, {"name": "app", "image": "web", "resources": resources}]
+
+    def read_limits():
+        containers = create(api, "shop", "pods", pod).get("spec", {}).get(field, ())
+        return [container["resources"]["limits"]["memory"] for container in containers]
+
+    wait_for_value(read_limits, ["256Mi", expected] if expected else [], 10)
+
+
+def test_crash_knows_whether_the_memory_limit_is_a_default(api):
+    for resources, is_default in (({}, True), ({"limits": {"memory": "256Mi"}}, False)):
+        pod = create(api, "shop", "pods", build_pod(containers=[{"name": "a", "image": "web", "resources": resources}]))
+        pod["spec"]["nodeName"] = "lab-1"
+        pod["status"]["containerStatuses"] = [{"name": "a", "state": {"terminated": {"reason": "OOMKilled"}}}]
+        assert read_trouble(pod, 0).has_default_limit == is_default
+
+
+@pytest.mark.parametrize(("namespace", "is_rejected"), [("shop", False), ("shop-staging", True), ("old", True)])
+def test_rejected_load_balancer_names_the_setting(api, namespace, is_rejected):
+    def create_service(kind):
+        return get_rejection(create(api, namespace, "services", {"spec": {"type": kind, "ports": [{"port": 80}]}}))
+
+    wait_for_value(lambda: "`loadBalancers`" in create_service("LoadBalancer"), is_rejected, 10)
+    assert not create_service("ClusterIP")
+
+
+@pytest.mark.parametrize("spec", [{"rules": [{"host": "rival.test"}]}, {"tls": [{"hosts": ["rival.test"]}]}])
+@pytest.mark.parametrize(("tenant", "domains"), [("shop", "shop.test, shop.example"), ("old", "none")])
+def test_rejected_hostname_lists_the_allowed_domains(api, spec, tenant, domains):
+    ingress = {"metadata": {"name": "new"}, "spec": {"rules": [{"host": "www.shop.test"}], **spec}}
+    path = f"/apis/networking.k8s.io/v1/namespaces/{tenant}/ingresses?dryRun=All"
+    message = get_rejection(send(api, "POST", path, ingress, tenant=tenant))
+    assert "`domains`" in message
+    assert domains in message
 
 
 def test_rollback_to_an_earlier_edition_lifts_the_limits(api):

@@ -114,6 +114,12 @@ def test_rollback_to_a_revision_without_the_firewall_warns():
     assert "`network.firewall`" in impact.message
 
 
+def test_plan_shows_the_new_default_memory_limit_once():
+    latest = build_cluster(**TENANTS)
+    released = replace(latest, edition=Edition.ETCD_MEMBERSHIP)
+    assert [len(list_tenant_notes(old, latest)) for old in (released, latest)] == [1, 0]
+
+
 def test_plan_shows_when_an_edition_adds_or_removes_the_rule_for_tls_secrets():
     latest = build_cluster(**INGRESS, **TENANTS)
     earlier = replace(latest, edition=Edition.NODE_FIREWALL)

@@ -4,6 +4,7 @@ from decimal import Decimal
 
 import pytest
 
+from fairlead_controller.model.edition import LATEST_EDITION, Edition
 from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan.impact.tenant_pods import compute_usage, find_violations
 from fairlead_wire.kubernetes.quantities import parse_quantity
@@ -29,7 +30,7 @@ def test_quantities_are_parsed(quantity, number):
     ("fields", "is_rejected"),
     [
         ({"containers": [make_container_with_memory(requests="256Mi")]}, False),
-        ({"containers": [make_container_with_memory(requests="257Mi")]}, True),
+        ({"containers": [make_container_with_memory(requests="257Mi")]}, False),
         ({"containers": [make_container_with_memory(requests="1Gi", limits="1Gi")]}, False),
         ({"initContainers": [make_container_with_memory(limits="0")]}, True),
         ({"containers": [make_container(securityContext={"privileged": True})]}, True),
@@ -47,7 +48,13 @@ def test_quantities_are_parsed(quantity, number):
     ],
 )
 def test_pod_violations_are_predicted(fields, is_rejected):
-    assert any(find_violations({"containers": [make_container()], **fields}, Tenant())) == is_rejected
+    assert any(find_violations({"containers": [make_container()], **fields}, Tenant(), LATEST_EDITION)) == is_rejected
+
+
+def test_large_memory_request_counts_as_the_limit_and_is_rejected_only_by_earlier_editions():
+    pod = {"containers": [make_container_with_memory(requests="1Gi")]}
+    assert compute_usage(pod, "limits", "memory") == parse_quantity("1Gi")
+    assert any(find_violations(pod, Tenant(), Edition.ETCD_MEMBERSHIP))
 
 
 def test_usage_counts_defaults_sidecars_and_the_largest_init_container():

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from fairlead_testing.applications.api import FakeKubernetes
@@ -12,6 +14,7 @@ from fairlead_testing.applications.objects import (
     build_service,
     build_site,
     build_volume,
+    build_workload,
 )
 from fairlead_testing.applications.pods import (
     NOW,
@@ -26,6 +29,7 @@ from fairlead_testing.applications.pods import (
 from fairlead_wire.applications.reading import read_objects
 from fairlead_wire.applications.summary import summarize_applications
 from fairlead_wire.applications.tenants import hide_nodes
+from fairlead_wire.applications.wording import describe_cause
 from fairlead_wire.protocol.applications import PodSockets, SummaryRequest
 
 TAINTED = "0/2 nodes are available: 2 node(s) had untolerated taint(s)."
@@ -171,3 +175,35 @@ async def test_wrong_port_name_suggests_the_declared_port_or_else_the_open_one()
 async def test_kubectl_set_is_suggested_only_if_it_replaces_the_broken_pod(kind, count):
     site = await assess_site(build_pod(crashing(exited(137, "OOMKilled")), kind=kind))
     assert (site.diagnosis.code, len(list_commands(site))) == ("out-of-memory", count)
+
+
+@pytest.mark.parametrize(
+    ("quota", "requested", "settings"),
+    [
+        ("tenant", "limits.memory=1Gi", ["memory"]),
+        ("tenant", "pods=1,requests.cpu=50m", ["pods", "cpu"]),
+        ("tenant", "requests.storage=8Gi", ["storage"]),
+        ("tenant", "limits.ephemeral-storage=1Gi", ["scratch"]),
+        ("tenant", "count/pods=1,pods=1", ["pods"]),
+        ("other", "pods=1", []),
+    ],
+)
+async def test_member_learns_the_setting_behind_a_quota(quota, requested, settings):
+    message = f'pods "web-x" is forbidden: exceeded quota: {quota}, requested: {requested}, used: a=1, limited: a=1'
+    workload = build_workload()
+    workload["status"]["conditions"] = [{"type": "ReplicaFailure", "status": "True", "message": message}]
+    [report] = (await summarize(workload)).workloads
+    cause = describe_cause(hide_nodes(report).diagnosis)
+    assert (report.diagnosis.code, re.findall(r"`(\w+)`", cause)) == ("pod-rejected", settings)
+    assert requested in cause
+
+
+async def test_out_of_memory_diagnosis_differs_for_a_default_limit():
+    pod = build_pod(crashing(exited(137, "OOMKilled")))
+    own = (await assess_site(pod)).diagnosis
+    pod["metadata"]["annotations"] = {
+        "kubernetes.io/limit-ranger": "LimitRanger plugin set: memory limit for container web"
+    }
+    default = (await assess_site(pod)).diagnosis
+    assert (default.code, default.fix) == (own.code, own.fix)
+    assert ["default" in item.facts[-1] for item in (own, default)] == [False, True]

@@ -152,6 +152,8 @@ def list_tenant_notes(old: Cluster | None, new: Cluster) -> list[str]:
             "Security: new pods of these tenants can use only the cluster's default PriorityClass and those in the "
             f"tenant's `priorityClasses`: {join_names(remaining)}."
         )
+    if old.spec.spec.tenants and new.spec.spec.tenants and old.edition < Edition.VERSION_0_6 <= new.edition:
+        notes.append("Tenants: a memory request above the default limit now raises that limit instead of failing.")
     restricted = find_tenants_without_tls_secrets(new) - find_tenants_without_tls_secrets(old)
     if existing := sorted(restricted.intersection(old.spec.spec.tenants)):
         notes.append(

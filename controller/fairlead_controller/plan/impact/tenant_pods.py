@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator
 from decimal import Decimal
 
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH
 from fairlead_controller.plan.desired.addons.tenant_rules import ALLOWED_VOLUME_TYPES
@@ -27,7 +28,7 @@ _BASELINE_SYSCTLS = re.compile(
 )
 
 
-def find_violations(pod: Document, tenant: Tenant) -> Iterator[str]:
+def find_violations(pod: Document, tenant: Tenant, edition: Edition) -> Iterator[str]:
     """Yield each reason for which this pod spec would be rejected."""
     yield from (f"it sets {key}" for key in ("hostNetwork", "hostPID", "hostIPC", "nodeName") if pod.get(key))
     if pod.get("priorityClassName", "").startswith("system-"):
@@ -42,7 +43,8 @@ def find_violations(pod: Document, tenant: Tenant) -> Iterator[str]:
         )
     yield from (f"it {violation}" for violation in _check_security_context(pod))
     for container in _list_containers(pod):
-        yield from (f"container {container['name']} {violation}" for violation in _check_container(container))
+        violations = _check_container(container, edition)
+        yield from (f"container {container['name']} {violation}" for violation in violations)
 
 
 def find_limit_violations(pod: Document, tenant: Tenant) -> Iterator[str]:
@@ -71,9 +73,8 @@ def compute_usage(pod: Document, kind: str, resource: str) -> Decimal:
     default = (DEFAULT_REQUESTS if kind == "requests" else DEFAULT_LIMITS | {SCRATCH: DEFAULT_SCRATCH_LIMIT})[resource]
 
     def read_amount(container: Document) -> Decimal:
-        return parse_quantity(
-            _get_amount(container, kind, resource) or _get_amount(container, "limits", resource) or default
-        )
+        amount = _get_amount(container, kind, resource) or _get_amount(container, "limits", resource) or default
+        return max(parse_quantity(amount), parse_quantity(_get_amount(container, "requests", resource) or "0"))
 
     init_containers = pod.get("initContainers") or ()
     sidecars = [container for container in init_containers if container.get("restartPolicy") == "Always"]
@@ -81,7 +82,7 @@ def compute_usage(pod: Document, kind: str, resource: str) -> Decimal:
     return max((running, *map(read_amount, init_containers)))
 
 
-def _check_container(container: Document) -> Iterator[str]:
+def _check_container(container: Document, edition: Edition) -> Iterator[str]:
     """Yield each reason for which a tenant's policies would reject a container."""
     yield from _check_security_context(container)
     if any(port.get("hostPort") for port in container.get("ports") or ()):
@@ -91,7 +92,7 @@ def _check_container(container: Document) -> Iterator[str]:
     default = DEFAULT_LIMITS["memory"]
     if limit and not parse_quantity(limit):
         yield "has a memory limit of 0"
-    elif request and not limit and parse_quantity(request) > parse_quantity(default):
+    elif edition < Edition.VERSION_0_6 and request and not limit and parse_quantity(request) > parse_quantity(default):
         yield f"requests {request} of memory and sets no limit, but the default limit is {default}"
 
 

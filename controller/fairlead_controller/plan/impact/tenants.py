@@ -368,7 +368,7 @@ def _find_rejected_workloads(namespace: _Namespace, objects: Objects) -> Iterato
             if _is_finished(workload) or _has_workload_owner(workload):
                 continue
             pod = _get_pod_spec(kind, workload)
-            violations = [*find_violations(pod, namespace.settings)]
+            violations = [*find_violations(pod, namespace.settings, namespace.edition)]
             if namespace.edition >= Edition.TENANT_MEMBERS:
                 violations += find_limit_violations(pod, namespace.settings)
             if violations:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
 
 from fairlead_controller.plan.k8s_objects import (
@@ -31,14 +32,20 @@ def build_match_constraints(
     return {"resourceRules": [rule], **namespace_selector}
 
 
-def build_validating_policy(name: str, constraints: Document, *rules: Validation, when: str = "") -> Iterator[Document]:
+def build_validating_policy(
+    name: str, constraints: Document, *rules: Validation, when: str = "", details: Mapping[str, str] | None = None
+) -> Iterator[Document]:
     """Build an admission policy and binding that deny requests that violate any of `rules`.
 
-    `when` is a CEL condition that limits the policy to some requests.
+    `when` is a CEL condition that limits the policy to some requests. `details` maps a rule's message to a CEL
+    expression for the text that follows the message.
     """
     validations = [
         {"expression": expression, "message": message, "reason": "Forbidden"} for expression, message in rules
     ]
+    for validation in validations:
+        if detail := (details or {}).get(validation["message"]):
+            validation["messageExpression"] = f"{json.dumps(validation['message'])} + {detail}"
     return _build_policy_and_binding(name, constraints, when, validations, "Deny")
 
 

@@ -15,6 +15,7 @@ from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons import admission
 from fairlead_controller.plan.desired.addons.tenant_rules import IS_NOT_CLUSTER_ADMIN, TENANT_LABEL
 from fairlead_controller.plan.k8s_objects import Document
+from fairlead_wire.applications.pod_status import LIMIT_RANGER
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.quantities import parse_quantity
 
@@ -30,6 +31,7 @@ _PRIORITIES = "fairlead.dev/priority-classes"
 _OBJECT_SIZE_LABEL = "fairlead.dev/max-object-size"
 _BANDWIDTH_LABEL = "fairlead.dev/bandwidth"
 _USER_NAMESPACES_LABEL = "fairlead.dev/user-namespaces"
+_NO_LOAD_BALANCERS_LABEL = "fairlead.dev/no-load-balancers"
 _BANDWIDTH_ANNOTATIONS = "['kubernetes.io/ingress-bandwidth', 'kubernetes.io/egress-bandwidth']"
 _BASE64_SIZE = "size(value) / 4 * 3"
 _VALUE_SIZES = {
@@ -73,6 +75,8 @@ def build_labels(tenant: Tenant, edition: Edition) -> dict[str, str]:
         labels[_BANDWIDTH_LABEL] = tenant.bandwidth
     if tenant.user_namespaces:
         labels[_USER_NAMESPACES_LABEL] = "true"
+    if edition >= Edition.VERSION_0_6 and not tenant.load_balancers:
+        labels[_NO_LOAD_BALANCERS_LABEL] = "true"
     return labels
 
 
@@ -92,6 +96,9 @@ def build_policies(edition: Edition) -> Iterator[Document]:
         yield from _build_event_policies()
         yield from _build_bandwidth_policies()
         yield from _build_user_namespace_policies()
+    if edition >= Edition.VERSION_0_6:
+        yield from _build_memory_limit_policy()
+        yield from _build_load_balancer_policy()
 
 
 def check_user_namespaces(spec: ClusterConfig) -> Iterator[Problem]:
@@ -119,6 +126,41 @@ def check_scratch(where: str, namespace: str, tenant: Tenant) -> Iterator[Proble
 
 def _read_label(name: str) -> str:
     return f"namespaceObject.metadata.labels['{name}']"
+
+
+def _build_memory_limit_policy() -> Iterator[Document]:
+    """Raise a default memory limit to the request, because Kubernetes rejects a lower limit.
+
+    The LimitRanger admission plugin runs first, and lists the defaults that it has set in an annotation.
+    """
+    patches = " + ".join(
+        f"object.spec.?{field}.orValue([]).transformList(index, c, "
+        f"(object.metadata.annotations['{LIMIT_RANGER}'] + ';').contains('memory limit for {kind} ' + c.name + ';') && "
+        "quantity(string(c.?resources.?requests.?memory.orValue('0')))"
+        ".isGreaterThan(quantity(string(c.?resources.?limits.?memory.orValue('0')))), "
+        f"JSONPatch{{op: 'add', path: '/spec/{field}/' + string(index) + '/resources/limits/memory', "
+        "value: string(c.resources.requests.memory)})"
+        for field, kind in (("containers", "container"), ("initContainers", "init container"))
+    )
+    return admission.build_patching_policy(
+        "fairlead-tenant-memory-limits",
+        admission.build_match_constraints("pods", operations="CREATE", label=TENANT_LABEL),
+        f"'{LIMIT_RANGER}' in object.metadata.?annotations.orValue({{}})",
+        patches,
+    )
+
+
+def _build_load_balancer_policy() -> Iterator[Document]:
+    """Explain a rejection that the ResourceQuota would report without the name of the setting."""
+    return admission.build_validating_policy(
+        "fairlead-tenant-load-balancers",
+        admission.build_match_constraints("services", label=_NO_LOAD_BALANCERS_LABEL),
+        (
+            "object.spec.type != 'LoadBalancer' || (oldObject != null && oldObject.spec.type == 'LoadBalancer')",
+            "this namespace has no quota for LoadBalancer Services; use the type ClusterIP and an Ingress, or ask a "
+            "cluster admin to raise `loadBalancers` in the cluster spec (only for the tenant's main namespace)",
+        ),
+    )
 
 
 def _build_priority_policy() -> Iterator[Document]:

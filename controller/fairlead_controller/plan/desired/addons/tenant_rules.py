@@ -31,6 +31,7 @@ DOMAINS_ANNOTATION = "fairlead.dev/domains"
 """An annotation of a tenant's namespace, with a comma-separated list of domains."""
 
 
+_DOMAINS = f"namespaceObject.metadata.annotations['{DOMAINS_ANNOTATION}']"
 _RUNTIME = f"namespaceObject.metadata.labels[?'{RUNTIME_LABEL}'].orValue('')"
 ALLOWED_VOLUME_TYPES = (
     "persistentVolumeClaim",
@@ -71,11 +72,13 @@ _SERVICES: tuple[Validation, ...] = (
 
 def _build_tenant_host_check(host: str) -> str:
     """Return a CEL expression that checks whether `host` is within one of the tenant's domains."""
-    domains = f"namespaceObject.metadata.annotations['{DOMAINS_ANNOTATION}'].split(',')"
-    return f"{domains}.exists(d, d != '' && ('.' + {host}).endsWith('.' + d))"
+    return f"{_DOMAINS}.split(',').exists(d, d != '' && ('.' + {host}).endsWith('.' + d))"
 
 
 _FOREIGN_HOST_MESSAGE = "each rule must have a host that is within the tenant's `domains` in the cluster spec"
+_FOREIGN_TLS_HOST_MESSAGE = "a tenant's TLS hosts must be in its `domains` in the cluster spec"
+_ALLOWED_DOMAINS = f"' (allowed: ' + ({_DOMAINS} == '' ? 'none' : {_DOMAINS}.replace(',', ', ')) + ')'"
+_DETAILS = dict.fromkeys((_FOREIGN_HOST_MESSAGE, _FOREIGN_TLS_HOST_MESSAGE), _ALLOWED_DOMAINS)
 _ALLOWED_TRAEFIK_ANNOTATIONS = (
     "['traefik.ingress.kubernetes.io/router.entrypoints', 'traefik.ingress.kubernetes.io/router.tls']"
 )
@@ -97,7 +100,7 @@ _INGRESSES: tuple[Validation, ...] = (
     _TENANT_HOSTS,
     (
         f"object.spec.?tls.orValue([]).all(t, t.?hosts.orValue([]).all(h, {_build_tenant_host_check('h')}))",
-        "a tenant's TLS hosts must be in its `domains` in the cluster spec",
+        _FOREIGN_TLS_HOST_MESSAGE,
     ),
     (
         f"object.metadata.?annotations.orValue({{}}).all(a, "
@@ -215,6 +218,7 @@ def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[
     if edition >= Edition.TENANT_INGRESS_KEYS:
         services = (*services, _SERVICE_REFERENCES)
         routes = (*routes, _MIRRORS)
+    details = _DETAILS if edition >= Edition.VERSION_0_6 else {}
     for name, constraints, validations in (
         (
             "fairlead-tenant-new-pods",
@@ -236,7 +240,7 @@ def build(edition: Edition, *, restricts_tls_secrets: bool = False) -> Iterator[
     ):
         expressions, messages = zip(*validations, strict=True)
         worded = zip(expressions, messages if is_strict else RELEASED_MESSAGES[name], strict=True)
-        yield from build_validating_policy(name, constraints, *worded)
+        yield from build_validating_policy(name, constraints, *worded, details=details)
     pods_with_runtime = build_match_constraints("pods", operations="CREATE", label=RUNTIME_LABEL)
     yield from build_mutating_policy(
         "fairlead-tenant-runtime",
