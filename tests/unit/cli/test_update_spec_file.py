@@ -1,11 +1,11 @@
-"""`fairlead update` and `fairlead node replace` change only one value in the user's spec file."""
+"""`update`, `node replace` and `user create --project` change only one value in the user's spec file."""
 
 import errno
 import os
 
 import pytest
 
-from fairlead_cli.update.spec_file import write_control_plane_node, write_kubernetes_version
+from fairlead_cli.update.spec_file import write_control_plane_node, write_kubernetes_version, write_tenant
 
 SPEC = """# Café, created with v1.37.2
 apiVersion: fairlead/v1
@@ -108,3 +108,40 @@ def test_full_disk_is_reported_and_damages_nothing(tmp_path, capsys, monkeypatch
     assert not replace_node(path)
     assert (list(tmp_path.iterdir()), path.read_bytes()) == ([path], NODES_SPEC.encode())
     assert "No space left" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("", "  tenants: {shop: {pods: 5}}\n"),
+        ("  tenants: {a: {}}", "  tenants: {a: {}, shop: {pods: 5}}"),
+        ("  tenants:\n    a:\n      pods: 1", "  tenants:\n    a:\n      pods: 1\n    shop: {pods: 5}"),
+        ("  tenants:\n    a: {}\n  # end\n", "  tenants:\n    a: {}\n    shop: {pods: 5}\n  # end\n"),
+        ("  tenants: {shop: {pods: 5}}\n", "  tenants: {shop: {pods: 5}}\n"),
+    ],
+)
+def test_only_the_tenant_is_added(tmp_path, encoding, newline, old, new):
+    path = tmp_path / "cluster.yaml"
+    path.write_bytes((NODES_SPEC + old).replace("\n", newline).encode(encoding))
+    assert write_tenant(path, NODES_SPEC, "shop", {"pods": 5})
+    assert path.read_bytes() == (NODES_SPEC + new).replace("\n", newline).encode(encoding)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        NODES_SPEC.replace("main", "other"),
+        REPLACED_SPEC,
+        NODES_SPEC + "  tenants: {shop: {pods: 1}}\n",
+        NODES_SPEC + "  tenants: [\n",
+        "",
+    ],
+    ids=["other cluster", "other fleet", "own settings", "invalid", "empty"],
+)
+def test_tenant_is_not_added_to_a_different_spec(tmp_path, text):
+    path = tmp_path / "cluster.yaml"
+    path.write_bytes(text.encode())
+    assert not write_tenant(path, NODES_SPEC, "shop", {"pods": 5})
+    assert path.read_bytes() == text.encode()
