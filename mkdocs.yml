@@ -45,6 +45,8 @@ nav:
       - Commands and settings:
           - reference/cli.md
           - reference/cluster-spec.md
+          - reference/compose.md
+          - reference/compose-keys.md
           - reference/configuration.md
           - reference/docker.md
       - Clusters:

@@ -1,4 +1,4 @@
-"""Hatch build hook that adds image recipes, lab files, systemd units and an example pod to the wheel.
+"""Hatch build hook that adds image recipes, lab files, systemd units and examples to the wheel.
 
 The files keep their repository paths below `fairlead_cli/shipped`, where `system/shipped_files.py` finds them.
 An editable installation reads them from the checkout.
@@ -26,6 +26,7 @@ SHIPPED = (
     "deploy/lab",
     "deploy/monitoring",
     "deploy/systemd",
+    "docs/examples/shop",
     "nginx-test-pod.yaml",
     "pyproject.toml",
     "constraints.txt",

@@ -29,6 +29,8 @@ SECTIONS = {
         "install": LazyCommand(
             "fairlead_cli.commands.install:install_app", "Install Fairlead and Kubernetes on servers over SSH."
         ),
+        "deploy": LazyCommand("fairlead_cli.commands.deploy:app", "Build and release a Compose project."),
+        "app": LazyCommand("fairlead_cli.commands.app:app", "Inspect, roll back and remove deployed projects."),
         "status": LazyCommand("fairlead_cli.commands.status:app", "Show the health of sites, clusters and nodes."),
         "why": LazyCommand("fairlead_cli.commands.why:app", "Diagnose problems and suggest fixes."),
         "plan": LazyCommand("fairlead_cli.commands.plan:app", "Preview the changes that a spec would make (dry run)."),
@@ -46,8 +48,6 @@ SECTIONS = {
         "login": LazyCommand(
             "fairlead_cli.commands.access.login:app", "Log in with an invitation or single sign-on (OIDC)."
         ),
-    },
-    "Backup and recovery": {
         "backup": LazyCommand("fairlead_cli.commands.backups:app", "Show, create and configure all backups."),
         "restore": LazyCommand(
             "fairlead_cli.commands.recovery:app", "Restore what was lost: files, objects or a server."

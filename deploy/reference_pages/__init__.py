@@ -7,6 +7,7 @@ from pathlib import Path
 from fairlead_controller.spec.schema import build_json_schema
 from reference_pages.checks import render_check_reference
 from reference_pages.cli import render_cli_reference
+from reference_pages.compose_keys import render_compose_key_reference
 from reference_pages.concerns import render_concern_reference
 from reference_pages.metrics import render_metric_reference
 from reference_pages.ports import render_port_reference
@@ -22,6 +23,7 @@ def render_files() -> dict[Path, str]:
     return {
         DIRECTORY / "cli.md": NOTICE + render_cli_reference(),
         DIRECTORY / "cluster-spec.md": NOTICE + render_spec_reference(build_json_schema()),
+        DIRECTORY / "compose-keys.md": NOTICE + render_compose_key_reference(),
         DIRECTORY / "preflight-checks.md": NOTICE + render_check_reference(),
         DIRECTORY / "concern-codes.md": NOTICE + render_concern_reference(),
         DIRECTORY / "ports.md": NOTICE + render_port_reference(),

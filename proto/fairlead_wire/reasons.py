@@ -242,3 +242,14 @@ class Reason(StrEnum):
     """The node's disk is full."""
     DOCKER_AWAY = auto()
     """Docker on the node is not responding."""
+
+    COMPOSE_INVALID = auto()
+    """Docker Compose is missing, or cannot read the project."""
+    COMPOSE_UNSUPPORTED = auto()
+    """The Compose project has keys that `fairlead deploy` refuses. The error lists each with an alternative."""
+    PROJECT_LOCKED = auto()
+    """Another command is changing the project."""
+    RELEASE_REJECTED = auto()
+    """The cluster does not accept the objects of a project's release. Nothing was changed."""
+    RELEASE_FAILED = auto()
+    """A service of a project's release did not become ready."""

@@ -42,7 +42,8 @@ def test_second_lab_up_changes_nothing(lab: LabCluster) -> None:
 
 def test_lab_up_suggests_three_working_commands(lab: LabCluster) -> None:
     output = lab_command("up").stdout
-    commands = [line.strip() for line in output.partition("Try next:\n")[2].splitlines() if line.startswith("  ")]
+    paragraph = output.partition("Try next:\n")[2].partition("\n\n")[0]
+    commands = [line.strip() for line in paragraph.splitlines() if line.startswith("  ")]
     assert len(commands) == 3
     for command in commands:
         without_watch = command.removesuffix(" --watch")

@@ -39,6 +39,8 @@ _HELM = f"kubernetes-helm={_HELM_VERSION}"
 _HELM_BUILDS = {"x86_64": "[sha256=3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b]"}
 _PROMETHEUS = "prometheus=2.34.0"
 _PROMETHEUS_BUILDS = {"x86_64": "[sha256=8fa3d0b91d722c2e98ce9f74f497f9e5a7134f60cd9454766a84bd887b948954]"}
+_COMPOSE = "docker-compose=5.5.1"
+_COMPOSE_BUILDS = {"x86_64": "[sha256=3e0d851dd1a79de75ae7b07d4821179dac2724d870a76b207a6832670bec1bc0]"}
 _CONDA_INSTALL_SCRIPT = """\
 import asyncio, os, sys, rattler
 async def install():
@@ -68,6 +70,13 @@ def _is_pinned_helm(path: str) -> bool:
 def ensure_prometheus() -> Path:
     """Return the path of the Prometheus server. Debian 12's build has no Kubernetes service discovery."""
     return _ensure_conda_program("prometheus", _PROMETHEUS + _PROMETHEUS_BUILDS.get(platform.machine(), ""))
+
+
+def ensure_compose() -> Path:
+    """Return the path of Docker Compose. Debian 12's `docker-compose` is version 1, which has no JSON output."""
+    return _ensure_conda_program(
+        "docker-compose", _COMPOSE + _COMPOSE_BUILDS.get(platform.machine(), ""), lambda _: False
+    )
 
 
 def _ensure_conda_program(name: str, package: str, is_suitable: Callable[[str], bool] = lambda path: True) -> Path:
@@ -163,6 +172,7 @@ if __name__ == "__main__":
     for program in sys.argv[1:]:
         {
             "cloudnative-pg": ensure_cloudnative_pg,
+            "compose": ensure_compose,
             "dex": ensure_dex,
             "helm": ensure_helm,
             "pebble": ensure_pebble,

@@ -35,7 +35,7 @@ _COMMAND_ALIASES = {"diff": ["plan"], "validate": ["cluster", "validate"]} | {
     word: ["status"] for word in ("cluster-info", "info", "list", "ls")
 }
 _NUMBER_ALIASES = {noun: f"{noun}s" for noun in ("agent", "event", "file", "image", "metric", "secret")}
-_NUMBER_ALIASES |= {f"{noun}s": noun for noun in ("backup", "bundle", "fleet", "lab", "rollout")}
+_NUMBER_ALIASES |= {f"{noun}s": noun for noun in ("app", "backup", "bundle", "fleet", "lab", "rollout")}
 _NUMBER_ALIASES |= {"proxies": "proxy", "tenants": "tenant"}
 _COMMAND_ALIASES |= {typed: [noun] for typed, noun in _NUMBER_ALIASES.items()}
 _COMMAND_ALIASES |= {"health": ["status"], "dashboard": ["web"], "ui": ["web"]}
@@ -66,10 +66,6 @@ _CHART_HINT = (
     "Add the Helm chart to `spec.charts` in cluster.yaml, then run `fairlead apply`. `fairlead status` shows the "
     "releases. See docs/guides/charts.md."
 )
-_APPLICATION_HINT = (
-    "Run `fairlead images push IMAGE` to upload the image, then `kubectl apply -f FILE`. "
-    "See docs/guides/applications.md."
-)
 _INVITE_HINT = "Run `fairlead user invite NAME --role viewer` to add a user."
 _TENANT_HINT = "Edit `spec.tenants` in cluster.yaml, then run `fairlead apply`. See docs/guides/tenants.md."
 _ALERTS_HINT = "Run `fairlead status` for the current problems, or `fairlead notify` to send alerts."
@@ -79,8 +75,8 @@ _ADDON_HINT = (
     "`fairlead cluster validate --effective` shows the add-ons and their settings."
 )
 _LOGS_HINT = (
-    "Use `kubectl logs` for a pod. For a component such as the kubelet, run "
-    "`fairlead docker logs --node NODE fairlead-kubelet`. `fairlead why` diagnoses failures."
+    "Run `fairlead app logs` for a Compose project, or `kubectl logs` for a pod. For a component such as the "
+    "kubelet, run `fairlead docker logs --node NODE fairlead-kubelet`. `fairlead why` diagnoses failures."
 )
 _RESTORE_HINT = (
     "Run `fairlead backup snapshot restore NAME` for Kubernetes objects, or `fairlead volume restore CLAIM` for a "
@@ -113,7 +109,7 @@ _HINTS = {
     ("logs",): _LOGS_HINT,
     ("upgrade",): _UPGRADE_HINT,
     ("edit",): _EDIT_SPEC_HINT,
-    ("rollback",): "Run `fairlead rollout undo CLUSTER` to return to an earlier revision.",
+    ("rollback",): "Run `fairlead app rollback` for an application, or `fairlead rollout undo` for a cluster's spec.",
     ("recover",): _RECOVER_HINT,
     ("cluster-reset",): _RECOVER_HINT,
     ("server", "--cluster-reset"): _RECOVER_HINT,
@@ -130,7 +126,7 @@ _HINTS = {
 _HINTS |= {(word,): "Run `fairlead status` to list the sites." for word in ("ingress", "site", "sites")}
 _HINTS |= {(word,): _ALERTS_HINT for word in ("alert", "alerts", "notification", "notifications")}
 _HINTS |= {(word,): _CHART_HINT for word in ("chart", "charts", "helm", "release", "releases")}
-_HINTS |= {(word,): _APPLICATION_HINT for word in ("app", "apps", "deploy")}
+_HINTS |= dict.fromkeys((("compose",), ("app", "deploy")), "Run `fairlead deploy` in your project's directory.")
 _HINTS |= {(word,): _ADDON_HINT for word in ("add-on", "add-ons", "addon", "addons", "disable", "enable")}
 _HINTS |= {(word,): f"Run `fairlead node {word} NODE`." for word in ("cordon", "drain", "uncordon")}
 _HINTS |= {

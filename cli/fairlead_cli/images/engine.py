@@ -6,9 +6,11 @@ import contextlib
 import json
 import os
 import re
+import subprocess
 import tarfile
-from collections.abc import Callable, Mapping
-from functools import cached_property
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -16,12 +18,14 @@ from fairlead_cli.images.archive import KEY_LABEL
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_wire.images import saved_archives
+from fairlead_wire.images.platforms import normalize_platform
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 QUICK_TIMEOUT_SECONDS = 120.0  # Docker responds slowly while it unpacks images
 LOAD_TIMEOUT_SECONDS = 600.0
 BUILD_TIMEOUT_SECONDS = 1800.0
 MISSING_CONTENT = re.compile(r"content digest \S+ not found")
+MISSING_PATH = re.compile("could not find the file|no such (container:path|file)|not a directory", re.IGNORECASE)
 KEY_FORMAT = f'{{{{index .Config.Labels "{KEY_LABEL}"}}}}'
 
 
@@ -69,11 +73,64 @@ class EngineImages:
         """Return the ID of an image, or None if the Engine does not have it."""
         return self._inspect(image, "{{.Id}}")
 
-    def _inspect(self, image: str, template: str) -> str | None:
+    def read_image(self, image: str, platform: str) -> Mapping[str, Any] | None:
+        """Return the output of `docker image inspect`, or None if the Engine has no such image for the platform."""
+        try:
+            output = self._inspect(image, "{{json .}}", *self._select_platform(platform)) or ""
+        except ImageError as error:
+            if "does not provide the specified platform" not in error.message:
+                raise
+            return None
+        details: Mapping[str, Any] = next((json.loads(line) for line in output.splitlines() if line[:1] == "{"), {})
+        return details if f"{details.get('Os')}/{details.get('Architecture')}" == platform else None
+
+    def pull(self, image: str, platform: str, on_line: Callable[[str], None]) -> None:
+        """Pull one platform of an image, with this user's registry credentials."""
+        advice = "Check the image's name, and run `docker login` for a private registry."
+        arguments = ("pull", "--platform", platform, image)
+        self._run_docker(*arguments, timeout=BUILD_TIMEOUT_SECONDS, advice=advice, on_line=on_line)
+
+    @contextlib.contextmanager
+    def open_files(self, image: str, platform: str) -> Iterator[Callable[[str, int], bytes | None]]:
+        """Yield a function that returns up to a number of bytes of a tar archive of a path, or None if it is missing.
+
+        The container that provides the files never starts.
+        """
+        arguments = ("create", "--platform", platform, "--pull", "never", "--entrypoint", "none", image)
+        container = self._run_docker(*arguments, timeout=QUICK_TIMEOUT_SECONDS).split()[-1]
+        try:
+            yield partial(self._read_archive, container)
+        finally:
+            self._run_docker("rm", "--volumes", container, timeout=QUICK_TIMEOUT_SECONDS)
+
+    def _read_archive(self, container: str, path: str, max_bytes: int) -> bytes | None:
+        command = ["docker", "cp", "--follow-link", f"{container}:{path}", "-"]
+        environment = {**os.environ, "DOCKER_HOST": self.host}
+        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            assert process.stdout is not None
+            assert process.stderr is not None
+            timer = threading.Timer(QUICK_TIMEOUT_SECONDS, process.kill)
+            timer.daemon = True
+            timer.start()
+            content = process.stdout.read(max_bytes)
+            process.kill()
+            timer.cancel()
+            failure = process.stderr.read().decode(errors="replace").strip()
+        if content or MISSING_PATH.search(failure):
+            return content or None
+        raise ImageError(f"Cannot read {path} in an image: {failure or 'timed out'}.", "Check that Docker is running.")
+
+    def _select_platform(self, platform: str) -> tuple[str, ...]:
+        """Return the option that selects a foreign platform. Only the containerd image store has several per name."""
+        has_several = bool(platform) and "io.containerd.snapshotter" in str(self.info.get("DriverStatus"))
+        is_foreign = has_several and platform != normalize_platform(str(self.info.get("Architecture")))
+        return ("--platform", platform) if is_foreign else ()
+
+    def _inspect(self, image: str, template: str, *options: str) -> str | None:
         """Return the output of `docker image inspect` for a Go template, or None if the image does not exist."""
         try:
             return self._run_docker(
-                "image", "inspect", "--format", template, image, timeout=QUICK_TIMEOUT_SECONDS
+                "image", "inspect", "--format", template, *options, image, timeout=QUICK_TIMEOUT_SECONDS
             ).strip()
         except ImageError as error:
             if "no such image" in error.message.lower():
@@ -84,10 +141,11 @@ class EngineImages:
         """Load every image of an archive."""
         self._run_docker("load", "--quiet", "--input", str(archive), timeout=LOAD_TIMEOUT_SECONDS)
 
-    def save(self, image: str, out: Path) -> None:
+    def save(self, image: str, out: Path, platform: str = "") -> None:
         """Write an image to an archive with `docker save`. Raises ImageError if Docker has only a part of the image."""
+        options = ("--output", str(out), *self._select_platform(platform))
         try:
-            self._run_docker("save", "--output", str(out), image, timeout=LOAD_TIMEOUT_SECONDS)
+            self._run_docker("save", *options, image, timeout=LOAD_TIMEOUT_SECONDS)
         except ImageError as error:
             if not MISSING_CONTENT.search(error.message):
                 raise

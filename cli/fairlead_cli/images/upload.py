@@ -39,6 +39,10 @@ SLOW_BYTES_PER_SECOND = 10 * MEGABYTE
 MIN_SAMPLE_BYTES = 4 * MEGABYTE
 
 
+class ImageTooLarge(Refused):
+    """One image exceeds a tenant's whole quota, so deleting others does not help."""
+
+
 @dataclass(frozen=True)
 class ImageUpload:
     """An image to upload: its reference in the registry, its manifest, and all blobs that the manifest refers to."""
@@ -107,7 +111,7 @@ def _check_quota(images: Sequence[ImageUpload], quota_bytes: int) -> None:
     for image in images:
         size = sum({blob.digest: blob.size for blob in image.blobs}.values())
         if 0 < quota_bytes < size:
-            raise Refused(
+            raise ImageTooLarge(
                 f"The image ({format_size(size)}) exceeds your tenant's image quota ({format_size(quota_bytes)}).",
                 "Build a smaller image, or ask a fleet admin to raise the tenant's `images` in the cluster spec.",
                 reason=Reason.IMAGE_QUOTA_EXCEEDED,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from http import HTTPStatus
 from http.client import HTTPException, HTTPResponse
 from typing import Any, TypeVar
@@ -22,6 +22,14 @@ def list_responding(servers: Mapping[Key, Mapping[str, Any]], ca_bundle: str) ->
     with ThreadPoolExecutor(MAX_PARALLEL_PROBES) as pool:
         results = pool.map(lambda server: _is_responding(server, ca_bundle), servers.values())
         return [name for name, is_responding in zip(servers, results, strict=True) if is_responding]
+
+
+def find_responding(servers: Iterable[Mapping[str, Any]], ca_bundle: str) -> Mapping[str, Any] | None:
+    """Probe `cluster` entries in parallel, and return the first that responds, without waiting for the others."""
+    pool = ThreadPoolExecutor(MAX_PARALLEL_PROBES)
+    probes = {pool.submit(_is_responding, server, ca_bundle): server for server in servers}
+    pool.shutdown(wait=False)
+    return next((probes[probe] for probe in as_completed(probes) if probe.result()), None)
 
 
 def _is_responding(server: Mapping[str, Any], ca_bundle: str) -> bool:

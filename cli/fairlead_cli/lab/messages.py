@@ -15,6 +15,9 @@ from fairlead_cli.lab.names import AddonSet, Lab, LabImageOrigin
 from fairlead_cli.local_state import contexts
 from fairlead_cli.system import shipped_files
 
+EXAMPLE_HOSTNAME = "shop.example.internal"
+"""The hostname in `x-ports` of the example project."""
+
 
 def format_estimate_notice(origin: LabImageOrigin, estimate: BuildEstimate) -> list[str]:
     """Return the lines that announce a long build, or no lines if the images are ready soon."""
@@ -83,18 +86,38 @@ def format_host_warnings(lab: Lab) -> list[str]:
 
 def format_next_commands(lab: Lab) -> list[str]:
     """Return the lines that suggest commands to try after `lab up`."""
-    fairlead = product_cli.format_executable("fairlead")
-    context_option = "" if contexts.current_name() == lab.name else f" --context {lab.name}"
+    fairlead = _format_fairlead(lab)
     failover = product_cli.format_command_line(lab.format_command("failover"))
     return [
         "Try next:",
-        f"  {fairlead}{context_option} status --watch",
+        f"  {fairlead} status --watch",
         f"  {_format_kubectl(lab)} get pods --all-namespaces",
         f"  {_format_kubectl(lab)} create -f {product_cli.shorten_path(shipped_files.POD)}",
-        f"To open the dashboard, run `{fairlead}{context_option} web`.",
+        f"To open the dashboard, run `{fairlead} web`.",
         *([f"To try a failover of the controller, run `{failover}`."] if lab.controllers > 1 else []),
         f"To delete the lab, run `{product_cli.format_command_line(lab.format_command('down'))}`.",
+        "",
+        *format_example_commands(lab),
     ]
+
+
+def format_example_commands(lab: Lab) -> list[str]:
+    """Return the lines that show how to deploy the example project and request its page."""
+    commands = []
+    if settings.load_addons(lab.name) is not AddonSet.ALL:  # Only this set has an ingress.
+        commands.append(product_cli.format_command_line(f"{lab.format_command('up')} --addons all"))
+    address = "-n fairlead-ingress get service traefik -o 'jsonpath={.status.loadBalancer.ingress[0].ip}'"
+    commands += (
+        f"{_format_fairlead(lab)} deploy -f {product_cli.shorten_path(shipped_files.COMPOSE_FILE)}",
+        f"curl -H 'Host: {EXAMPLE_HOSTNAME}' \"$({_format_kubectl(lab)} {address})\"",
+    )
+    return ["Deploy an example project, which requires Docker Compose:", *(f"  {command}" for command in commands)]
+
+
+def _format_fairlead(lab: Lab) -> str:
+    """Return what a user must type to run `fairlead` against the lab's controller."""
+    context_option = "" if contexts.current_name() == lab.name else f" --context {lab.name}"
+    return product_cli.format_executable("fairlead") + context_option
 
 
 def _format_kubectl(lab: Lab) -> str:

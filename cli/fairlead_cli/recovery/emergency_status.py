@@ -2,19 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-import json
-import ssl
 import time
-from collections.abc import Mapping
 from contextlib import closing
-from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
-from tempfile import NamedTemporaryFile
-from typing import Any
-from urllib.parse import urlsplit
 
-from fairlead_cli.kubeconfigs.api_server_probe import list_responding
+from fairlead_cli.kubeconfigs.api_client import ApiAccess, ApiClient
 from fairlead_cli.kubeconfigs.credential_fallback import is_outage
 from fairlead_cli.kubeconfigs.emergency_kubeconfig import EmergencyKubeconfig, find_own, is_refused
 from fairlead_cli.kubeconfigs.kubeconfig_file import get_servers
@@ -31,9 +22,7 @@ from fairlead_wire.applications.wording import describe_cause, describe_headline
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.protocol.applications import SummaryRequest
-from fairlead_wire.util.happy_eyeballs import create_connection
 
-TIMEOUT_SECONDS = 10.0
 MAX_PROBLEMS = 5
 
 
@@ -43,26 +32,23 @@ async def print_emergency_status(context: Context, selected: str, error: Fairlea
         if selected in ("", cluster) and (emergency := find_own(context, cluster)):
             try:
                 print_out(f"{await _describe_cluster(cluster, emergency)}\n")
-            except (OSError, ValueError, HTTPException) as failure:
-                print_err(f"Cannot read cluster {cluster} with {emergency.path}: {failure}.")
+            except (OSError, ValueError, FairleadError) as failure:
+                print_err(f"Cannot read cluster {cluster} with {emergency.path}: {str(failure).rstrip('.')}.")
 
 
 async def _describe_cluster(cluster: str, emergency: EmergencyKubeconfig) -> str:
-    servers = get_servers(emergency.config)
-    if not (responding := list_responding(servers, emergency.ca_bundle)):
+    api = ApiClient(ApiAccess(get_servers(emergency.config), emergency.ca_bundle, emergency.certificate, emergency.key))
+    try:
+        api.find_server()
+    except ConnectionError:
         return f"No API server of cluster {cluster} responds either. Its pods can still be running."
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.load_verify_locations(cadata=emergency.ca_bundle)
-    # Python loads a key only from a file. This one is beside the kubeconfig, which has the same key.
-    with NamedTemporaryFile("w", dir=emergency.path.parent, prefix=".key-") as file:
-        print(emergency.certificate, emergency.key, sep="\n", file=file, flush=True)
-        tls.load_cert_chain(file.name)
 
     async def fetch(path: str) -> Document | None:
-        return await asyncio.to_thread(_read_path, servers[responding[0]], tls, path)
+        return api.get(path, patience=0)
 
     heading = f"Cluster {cluster}, as seen without the controller:"
-    return "\n\n".join(filter(None, (heading, *await _read_sections(cluster, fetch))))
+    with closing(api):
+        return "\n\n".join(filter(None, (heading, *await _read_sections(cluster, fetch))))
 
 
 async def _read_sections(cluster: str, fetch: Fetch) -> list[str]:
@@ -76,21 +62,3 @@ async def _read_sections(cluster: str, fetch: Fetch) -> list[str]:
         *format_applications({cluster: build_summary_message(report)}, now),
         "\n".join(f"{describe_headline(item)}. {describe_cause(item.diagnosis)}" for item in failing),
     ]
-
-
-def _read_path(server: Mapping[str, Any], tls: ssl.SSLContext, path: str) -> Document | None:
-    url = urlsplit(str(server["server"]))
-    host = str(url.hostname)
-    with (
-        create_connection((host, url.port or 443), TIMEOUT_SECONDS) as plain,
-        closing(HTTPConnection(host, url.port)) as connection,
-    ):
-        connection.sock = tls.wrap_socket(plain, server_hostname=server.get("tls-server-name") or host)
-        connection.request("GET", path)
-        response = connection.getresponse()
-        if response.status == HTTPStatus.NOT_FOUND:
-            return None
-        if response.status != HTTPStatus.OK:
-            raise HTTPException(f"the API server returned status {response.status}")
-        document: Document = json.load(response)
-        return document

@@ -1,4 +1,4 @@
-"""Paths of the data files that ship with Fairlead: image recipes, lab files, systemd units and an example pod.
+"""Paths of the data files that ship with Fairlead: image recipes, lab files, systemd units and examples.
 
 In a checkout, the paths point into the checkout. A wheel contains the same directories inside this package (see
 `deploy/wheel_files.py`).
@@ -22,6 +22,7 @@ UNITS = ROOT / "deploy" / "systemd"
 JOIN = UNITS / "join.sh"
 FIRST_BOOT = UNITS / "first-boot.sh"
 POD = ROOT / "nginx-test-pod.yaml"
+COMPOSE_FILE = ROOT / "docs" / "examples" / "shop" / "compose.yaml"
 
 SOURCES = {
     "fairlead": "proto",

@@ -24,6 +24,8 @@ from fairlead_controller.model.spec_fields import (
 
 _Cpu = Annotated[str, Field(pattern=r"^([0-9]{1,6}(\.[0-9]{1,3})?|[0-9]{1,9}m)$"), BeforeValidator(coerce_to_str)]
 UNLIMITED = "unlimited"
+DEFAULT_MEMORY_LIMIT = "256Mi"
+_MemoryLimit = Annotated[str, Field(pattern=r"^([1-9][0-9]{2,6}Mi|[1-9][0-9]{0,3}Gi)$")]
 NEW_TENANT_LIMITS = ("scratch", "max_object_size", "priority_classes", "volume_sizes")
 """The fields whose defaults apply only to new tenants."""
 _Scratch = Annotated[str, Field(pattern=r"^(unlimited|[0-9]{1,9}(\.[0-9]{1,3})?[MGT]i?)$")]
@@ -75,6 +77,9 @@ class Tenant(SpecSection):
         default_factory=dict, max_length=20, exclude_if=lambda value: not value
     )
     images: Bytes = Field(default="5Gi", exclude_if=lambda value: value == "5Gi")
+    default_memory_limit: _MemoryLimit = Field(
+        default=DEFAULT_MEMORY_LIMIT, exclude_if=lambda value: value == DEFAULT_MEMORY_LIMIT
+    )
     scratch: _Scratch | None = Field(default=None, exclude_if=lambda value: value is None)
     max_object_size: _ObjectSize | None = Field(default=None, exclude_if=lambda value: value is None)
     priority_classes: _PriorityClasses | None = Field(default=None, exclude_if=lambda value: value is None)

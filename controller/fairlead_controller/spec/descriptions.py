@@ -469,6 +469,7 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "Whether new pods run in user namespaces (`hostUsers: false`). Requires containerd and Linux 6.3 on all "
             "nodes. Such pods cannot mount NFS volumes."
         ),
+        "defaultMemoryLimit": "Memory limit of a container that sets none, such as `512Mi` or `2Gi`. At least 100Mi.",
         "bandwidth": (
             "Bandwidth limit of each new pod in each direction, in bits per second, such as `100M` or `1G`. The "
             "runtime first allows a burst of 512 MiB. A custom CNI must support Kubernetes' bandwidth annotations."

@@ -19,6 +19,7 @@ from pydantic import TypeAdapter
 
 from fairlead.api.v1 import images_pb2 as pb
 from fairlead.api.v1 import images_pb2_grpc
+from fairlead_cli.connection.client import run_with_client
 from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.private_layers import mark_layers_private
@@ -312,6 +313,21 @@ def test_push_keeps_an_image_that_any_namespace_uses(
     expect_admin_warning(fairlead, WEB_1, "finance/ledger")
     assert not fairlead("images", "rm", f"{SHOP}web:3", "--yes").err
     assert list_tags(beside) == ["web:4"]
+
+
+def test_admin_can_require_that_a_deleted_image_is_unused(
+    beside: ThreadedServer, shop: Member, agent: FakeAgent
+) -> None:
+    fill_quota(shop)
+    agent.objects["deployments"] = [build_workload("shop", WEB_1)]
+
+    def delete(reference: str) -> None:
+        request = pb.DeleteFleetImageRequest(reference=reference, only_if_unused=True)
+        run_with_client("", lambda client: client.call(client.images.DeleteFleetImage, request))
+
+    assert refuse(delete, WEB_1) == Reason.IMAGE_PINNED
+    delete(f"{SHOP}web:2")
+    assert list_tags(beside) == ["web:1", "web:3"]
 
 
 def test_admin_deletes_an_image_in_time_while_a_cluster_hangs(

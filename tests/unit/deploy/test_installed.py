@@ -18,7 +18,7 @@ from fairlead_cli.system.shipped_files import ROOT
 pytestmark = pytest.mark.slow
 
 SOURCES = ("pyproject.toml", "constraints.txt", "README.md", "LICENSE", "nginx-test-pod.yaml", ".gitignore")
-SOURCE_DIRS = ("proto", "controller", "agent", "cli", "deploy")
+SOURCE_DIRS = ("proto", "controller", "agent", "cli", "deploy", "docs/examples/shop")
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check")
 OFFLINE = ("--quiet", "--no-deps", "--no-build-isolation")
 # Prints the inputs of the images: the cache key of each recipe, and the files and modes of the project's layer.
@@ -105,6 +105,13 @@ def test_installed_commands_find_packaged_files(installed: Path, tmp_path: Path)
     assert "image: nginx" in run_fairlead("files", "nginx-test-pod.yaml")
     [spec] = [line.split()[-1] for line in run_fairlead("files").splitlines() if line.startswith("cluster.yaml")]
     assert "cluster lab" in run_fairlead("cluster", "validate", "-f", spec)
+
+
+def test_example_project_is_packaged(installed: Path, tmp_path: Path) -> None:
+    script = "from fairlead_cli.system.shipped_files import COMPOSE_FILE; print(COMPOSE_FILE.parent)"
+    project = Path(run_command(sys.executable, "-c", script, directory=tmp_path, python_path=installed).strip())
+    assert project.is_relative_to(installed)
+    assert {path.name for path in project.iterdir()} == {"compose.yaml", "Dockerfile", "index.html"}
 
 
 def test_release_wheel_knows_its_bundle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,7 @@ from fairlead_cli.bringup.steps import SetupStep, list_startable_steps
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.estimate import BuildCost
 from fairlead_cli.images.progress import BuildProgress
-from fairlead_cli.lab import bringup, cluster, messages, network, settings
+from fairlead_cli.lab import bringup, cluster, kubectl, messages, network, settings
 from fairlead_cli.lab.controller import api
 from fairlead_cli.lab.images.image_source import COMPONENTS, OPTIONAL_IMAGES, ImageSource, format_build_progress
 from fairlead_cli.lab.images.preparation import BuildEstimate, choose_quick_addons, prepare_images
@@ -25,6 +25,7 @@ from fairlead_cli.lab.names import AddonSet, Lab, LabImageOrigin, PodRuntime
 from fairlead_cli.lab.network import LabAddresses
 from fairlead_cli.lab.spec import prepare_spec
 from fairlead_cli.main import main
+from fairlead_cli.system import shipped_files
 from fairlead_controller.model.addons import DEFAULT_ADDONS
 from fairlead_controller.plan.desired.addons.registry import ADDONS
 
@@ -181,6 +182,18 @@ def test_quick_lab_omits_only_addons_that_must_be_compiled(tmp_path, monkeypatch
     settings.save_addons(LAB, addons)
     notes = " ".join(messages.format_notes(LAB, select_images(addons, (), can_defer=True)))
     assert ("lab up --name spare --addons all" in notes) is (addons is AddonSet.BASIC)
+
+
+@pytest.mark.parametrize("addons", AddonSet)
+def test_lab_up_ends_with_the_commands_that_deploy_the_example(monkeypatch, addons):
+    monkeypatch.setattr(kubectl, "require_kubectl", lambda lab: Path("/opt/kubectl"))
+    monkeypatch.chdir(shipped_files.ROOT)
+    settings.save_addons(LAB, addons)
+    *_, preparation, deploy, request = messages.format_next_commands(LAB)
+    assert preparation.endswith("lab up --name spare --addons all") is (addons is not AddonSet.ALL)
+    assert deploy.endswith("fairlead --context spare deploy -f docs/examples/shop/compose.yaml")
+    [site] = yaml.safe_load(shipped_files.COMPOSE_FILE.read_text())["services"]["web"]["x-ports"]
+    assert f"'Host: {site.partition(':')[0]}'" in request
 
 
 def test_quick_lab_skips_the_helm_image_even_if_it_is_cached(tmp_path, monkeypatch):

@@ -26,6 +26,11 @@ def test_quantities_are_parsed(quantity, number):
     assert parse_quantity(quantity) == number
 
 
+def test_container_without_a_limit_counts_with_the_default_of_its_tenant():
+    tenant = Tenant.model_validate({"defaultMemoryLimit": "2Gi"})
+    assert compute_usage({"containers": [make_container()]}, tenant, "limits", "memory") == parse_quantity("2Gi")
+
+
 @pytest.mark.parametrize(
     ("fields", "is_rejected"),
     [
@@ -53,13 +58,13 @@ def test_pod_violations_are_predicted(fields, is_rejected):
 
 def test_large_memory_request_counts_as_the_limit_and_is_rejected_only_by_earlier_editions():
     pod = {"containers": [make_container_with_memory(requests="1Gi")]}
-    assert compute_usage(pod, "limits", "memory") == parse_quantity("1Gi")
+    assert compute_usage(pod, Tenant(), "limits", "memory") == parse_quantity("1Gi")
     assert any(find_violations(pod, Tenant(), Edition.ETCD_MEMBERSHIP))
 
 
 def test_usage_counts_defaults_sidecars_and_the_largest_init_container():
     sidecar = {**make_container_with_memory(limits="100Mi"), "restartPolicy": "Always"}
     pod = {"containers": [make_container()], "initContainers": [sidecar, make_container_with_memory(limits="300Mi")]}
-    assert compute_usage(pod, "limits", "memory") == parse_quantity("356Mi")
+    assert compute_usage(pod, Tenant(), "limits", "memory") == parse_quantity("356Mi")
     pod["initContainers"].append(make_container_with_memory(limits="1Gi"))
-    assert compute_usage(pod, "limits", "memory") == parse_quantity("1Gi")
+    assert compute_usage(pod, Tenant(), "limits", "memory") == parse_quantity("1Gi")

@@ -61,6 +61,20 @@ def choose_grant(
     return tenant_role, [str(scope)]
 
 
+def choose_project_scope(
+    context: typer.Context, project: str, role: RoleChoice | None, clusters: Sequence[str], tenant: str | None
+) -> TenantScope:
+    """Return the tenant that --project selects. Raises `Invalid` if other options request another grant."""
+    if tenant is not None or role not in (None, RoleChoice.DEVELOPER, RoleChoice.TENANT_DEVELOPER):
+        raise Invalid(
+            "--project grants the developer role for the project's own tenant.", "Remove --role and --tenant."
+        )
+    scope = _find_tenant(context, clusters, project) if project else None
+    if scope is None:
+        raise Invalid("--project is empty.", "Pass the name of a project.")
+    return scope
+
+
 def qualify_name(context: typer.Context, name: str, cluster: str, tenant: str | None) -> str:
     """Return a user's full name, which is NAME@TENANT.CLUSTER for a member without single sign-on."""
     scope = _find_tenant(context, [cluster] if cluster else [], tenant)

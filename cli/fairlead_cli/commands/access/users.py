@@ -13,7 +13,14 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import people_pb2 as pb
-from fairlead_cli.commands.access.grants import ClustersOption, RoleChoice, TenantOption, choose_grant, qualify_name
+from fairlead_cli.commands.access.grants import (
+    ClustersOption,
+    RoleChoice,
+    TenantOption,
+    choose_grant,
+    choose_project_scope,
+    qualify_name,
+)
 from fairlead_cli.commands.access.kubeconfig_table import format_remaining_kubeconfigs
 from fairlead_cli.commands.access.outside_address import add_own_route
 from fairlead_cli.commands.access.tokens import parse_duration
@@ -43,7 +50,7 @@ from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_local_time, format_time_ago, format_time_until, get_short_name
 from fairlead_wire.errors import FairleadError, Invalid, Missing
-from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
+from fairlead_wire.security.identity import PrivateKey, TenantScope, build_csr, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import write_private
 from fairlead_wire.util.hosts import split_address
 
@@ -130,6 +137,7 @@ def _describe_ports(invitation: str, own: contexts.Context) -> str:
 
 @app.command(
     epilog=format_examples(
+        "fairlead user create ci --project shop --domain shop.example.com --out ci.json",
         "fairlead user create ci-plan --role planner --cluster main --out ci-plan.json",
         "fairlead user create ci --role developer --tenant shop --out - | gh secret set FAIRLEAD_CREDENTIAL",
     )
@@ -137,7 +145,22 @@ def _describe_ports(invitation: str, own: contexts.Context) -> str:
 def create(
     context: typer.Context,
     name: Name,
-    role: Annotated[RoleChoice, typer.Option(metavar="ROLE", help=_ROLE_HELP)],
+    *,
+    project: Annotated[
+        str | None,
+        typer.Option("--project", "-p", metavar="PROJECT", help="Allow only deployments of this project (namespace)."),
+    ] = None,
+    domain: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--domain",
+            metavar="HOSTNAME",
+            help="With --project, a hostname that the project can publish, with its subdomains. Can be repeated.",
+        ),
+    ] = None,
+    role: Annotated[
+        RoleChoice | None, typer.Option(metavar="ROLE", help=f"{_ROLE_HELP} Required without --project.")
+    ] = None,
     out: Annotated[
         str, typer.Option("--out", metavar="FILE", help="File to write the credential to, or - for stdout.")
     ],
@@ -146,6 +169,11 @@ def create(
     ttl: Annotated[
         str, typer.Option("--ttl", metavar="TIME", help="Credential lifetime, such as 12h or 30d. Maximum: 365d.")
     ] = "90d",
+    file: Annotated[
+        str, typer.Option("--file", "-f", metavar="FILE", help="With --project, the spec to which a tenant is added.")
+    ] = "cluster.yaml",
+    yes: YesFlag = False,
+    dry_run: DryRunFlag = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Create or rotate a credential for CI (service account).
@@ -153,9 +181,20 @@ def create(
     The credential is a context with a fixed lifetime. It contains a private key, which is generated on this machine.
     Put its content in the variable FAIRLEAD_CREDENTIAL, or pass its file in --context.
 
+    With --project, the credential is a developer of the tenant with that name. If the project is not a tenant yet, the
+    command shows the plan, prompts, and adds a tenant with an ample quota to the cluster and to the spec file.
+
     To rotate a credential, run the same command again. The earlier credential stays valid until it expires. A
     credential cannot invite users or create credentials, and is revoked together with the user who created it.
     """
+    project_scope = None
+    if project is not None:
+        project_scope = choose_project_scope(context, project, role, cluster or (), tenant)
+        tenant = str(project_scope)
+    elif role is None:
+        context.fail("Missing option '--role' or '--project'.")
+    elif domain:
+        raise Invalid("--domain requires --project.", "Add --project PROJECT, or remove --domain.")
     granted_role, scope = choose_grant(context, role, cluster or (), tenant)
     key = generate_key()
     request = pb.CreateCredentialRequest(
@@ -164,6 +203,30 @@ def create(
     own = contexts.find(get_global_options(context).context)
     if out != "-":
         _check_credential_file(Path(out), own)
+    if project_scope is not None:
+        _ensure_project_tenant(context, project_scope, domain or (), Path(file), yes, dry_run)
+    if dry_run:
+        preview = {"name": name, "role": granted_role, "scope": list(scope)}
+        grant = f"the {granted_role} role for {', '.join(scope) or 'all clusters'}"
+        exit_with_preview(output, preview, f"Would request credential {name} with {grant}.")
+    _issue_credential(context, request, key, out, output)
+
+
+def _ensure_project_tenant(
+    context: typer.Context, scope: TenantScope, domains: Sequence[str], spec_file: Path, yes: bool, dry_run: bool
+) -> None:
+    from fairlead_cli.commands.access.project import ProjectTenant  # slow to import
+    from fairlead_cli.framework.operation import OperationRun
+
+    run = OperationRun(context, output=OutputFormat.JSON)  # Progress goes to stderr, because stdout can be the secret.
+    hostnames = sorted({domain.lower().removeprefix("*.").removesuffix(".") for domain in domains})
+    ProjectTenant(run, scope, hostnames, spec_file).ensure(yes, dry_run)
+
+
+def _issue_credential(
+    context: typer.Context, request: pb.CreateCredentialRequest, key: PrivateKey, out: str, output: OutputFormat
+) -> None:
+    """Request a credential's certificate, and write the credential to a file, or to stdout for "-"."""
 
     async def create_credential(client: Client) -> tuple[pb.CreateCredentialResponse, contexts.Context]:
         response = await client.call(client.people.CreateCredential, request)
@@ -192,7 +255,7 @@ def create(
     for remark in response.notes:
         print_err(remark)
     print_err(
-        f"Created credential {name} with the {granted_role} role for {_describe_scope(response.person)}. "
+        f"Created credential {name} with the {request.role} role for {_describe_scope(response.person)}. "
         f"It expires at {format_local_time(response.expire_time)}."
     )
     if out != "-":

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
 
 from fairlead.api.v1 import images_pb2
-from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
-from fairlead_cli.builder.locks import use_cache
 from fairlead_cli.connection.client import Client
+from fairlead_cli.deploy.push import push_image
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, get_global_options, run_with_client
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -27,26 +22,21 @@ from fairlead_cli.framework.output import (
     print_list,
 )
 from fairlead_cli.framework.prompts import confirm_on_terminal
-from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
-from fairlead_cli.images.private_layers import mark_layers_private
-from fairlead_cli.images.progress import StepReporter
-from fairlead_cli.images.render import show_progress
-from fairlead_cli.images.upload import ImageUpload, UploadResult, list_fleet_images, upload_images
+from fairlead_cli.images.upload import UploadResult, list_fleet_images
 from fairlead_cli.images.verification import describe_verification, verify_image
 from fairlead_cli.local_state import contexts
 from fairlead_cli.local_state.own_tenant import find_own_tenant
 from fairlead_cli.render.console import print_err, print_out
 from fairlead_cli.render.missing_images import format_image_count
 from fairlead_cli.render.plain_values import to_plain
-from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.display.formatting import format_size, format_time_ago
 from fairlead_wire.errors import Missing
 from fairlead_wire.images.build_tags import strip_build_tag
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import normalize_platform
-from fairlead_wire.images.tenant_names import is_tenant_image, qualify_tenant_image
+from fairlead_wire.images.tenant_names import qualify_tenant_image
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import TenantScope
 
@@ -125,7 +115,7 @@ def push(
             "Build or pull the image first. Run `docker image ls` to list local images.",
         )
     listing = run_with_client(context, list_fleet_images)
-    result = _find_earlier_push(listing, reference, image_id) or _push_image(context, docker, name, reference)
+    result = _find_earlier_push(listing, reference, image_id) or push_image(context, docker, name, reference)
     [image] = result.images
     for deleted in result.deleted:
         print_err(f"Deleted {deleted} to stay within the tenant's image quota. No workload used it.")
@@ -299,44 +289,6 @@ def _find_earlier_push(
         if image.reference == reference and image_id in (image.image_id, image.digest):
             return UploadResult((image,), frozenset(), 0, 0, listing.registry)
     return None
-
-
-def _push_image(context: typer.Context, docker: EngineImages, name: str, reference: str) -> UploadResult:
-    """Export an image from a Docker Engine and upload it to the fleet's registry, showing progress."""
-    with _create_scratch_dir() as scratch, show_progress(EscapingConsole(stderr=True)) as report:
-        step = StepReporter("push", report, time.monotonic)
-        step.update(f"exporting from {docker.host}")
-        image = _export_image(docker, name, scratch)
-        if is_tenant_image(reference):
-            image = mark_layers_private(image, scratch)
-        manifest = archive.encode_canonical_json(archive.build_manifest(image))
-        outgoing = ImageUpload(reference, manifest, (image.config, *image.layers))
-        result = run_with_client(context, lambda client: upload_images(client, [outgoing], step))
-        step.finish("sent")
-    return result
-
-
-@contextmanager
-def _create_scratch_dir() -> Iterator[Path]:
-    """Yield a temporary directory. Prefer the build cache, because /tmp can be too small for an image."""
-    with ExitStack() as stack:
-        try:
-            cache = BuildCache(get_default_cache_root(os.environ, Path.home()))
-            stack.enter_context(use_cache(cache))
-            scratch = stack.enter_context(cache.create_scratch_dir())
-        except (OSError, RuntimeError):  # A CI job can have a read-only home directory, or none.
-            scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fairlead-push-")))
-        yield scratch
-
-
-def _export_image(docker: EngineImages, name: str, scratch: Path) -> archive.Image:
-    """Export an image from a Docker Engine into blobs, as nodes receive them. Only zstd layers stay compressed."""
-    saved = scratch / "saved.tar"
-    docker.save(name, saved)
-    # Docker's archives may have no image names, which `read_images_in_place` requires.
-    [image] = archive.unpack_images(saved, scratch)
-    saved.unlink()
-    return image
 
 
 async def _find_images(client: Client, references: Sequence[str], platform: str) -> images_pb2.ListFleetImagesResponse:

@@ -14,6 +14,7 @@ from fairlead_controller.api.actions.prune_images import delete_tags, describe_p
 from fairlead_controller.api.actions.running_images import describe_running_images, require_running_layer
 from fairlead_controller.api.actions.used_images import (
     UnknownImageUse,
+    find_used_images,
     list_deleted_names,
     list_deletion_warnings,
     require_confirmed_fleet,
@@ -32,8 +33,10 @@ from fairlead_controller.api.views.image_messages import (
 from fairlead_controller.images.image_names import list_names
 from fairlead_controller.model.fleet_image import ImageDeletion
 from fairlead_controller.plan.rollout.superseded_images import select_superseded
+from fairlead_wire.errors import Refused
 from fairlead_wire.images.names import parse_image_name
 from fairlead_wire.images.platforms import normalize_platform
+from fairlead_wire.reasons import Reason
 
 # A deletion waits this long for the search that its warnings need.
 WARNING_TIMEOUT_SECONDS = 5.0
@@ -128,6 +131,9 @@ class ImageService(images_pb2_grpc.ImageServiceServicer):
         reference = str(parse_image_name(request.reference))
         deletion = ImageDeletion(reference, normalize_platform(request.platform), request.force)
         names = list_deleted_names(self._deps.images.expected, deletion)
+        if request.only_if_unused and await find_used_images(self._deps, names):
+            message = f"Cannot delete {reference}: a workload uses the image, or needs it for a rollback."
+            raise Refused(message, "Delete that workload first.", reason=Reason.IMAGE_PINNED)
         result = await self._deps.images.delete(deletion)
         builds = self._deps.images.expected.builds
         names -= list_names({name: builds.get(name, {}) for name in result.kept_builds})

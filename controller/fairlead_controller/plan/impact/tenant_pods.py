@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from decimal import Decimal
 
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
+from fairlead_controller.model.tenant_spec import DEFAULT_MEMORY_LIMIT, UNLIMITED, Tenant
 from fairlead_controller.plan.desired.addons.tenant_limits import DEFAULT_SCRATCH_LIMIT, SCRATCH
 from fairlead_controller.plan.desired.addons.tenant_rules import ALLOWED_VOLUME_TYPES
-from fairlead_controller.plan.desired.addons.tenants import DEFAULT_LIMITS, DEFAULT_REQUESTS
+from fairlead_controller.plan.desired.addons.tenants import DEFAULT_REQUESTS
 from fairlead_controller.plan.desired.objects import CONTROL_PLANE_LABEL
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_wire.kubernetes.quantities import parse_quantity
@@ -68,9 +68,10 @@ def list_default_scratch_containers(pod: Document, tenant: Tenant) -> list[Docum
     return [container for container in containers if not _get_amount(container, "limits", SCRATCH)]
 
 
-def compute_usage(pod: Document, kind: str, resource: str) -> Decimal:
+def compute_usage(pod: Document, tenant: Tenant, kind: str, resource: str) -> Decimal:
     """Return the pod's "requests" or "limits" of a resource, after the tenant's defaults are applied."""
-    default = (DEFAULT_REQUESTS if kind == "requests" else DEFAULT_LIMITS | {SCRATCH: DEFAULT_SCRATCH_LIMIT})[resource]
+    limits = {"memory": tenant.default_memory_limit, SCRATCH: DEFAULT_SCRATCH_LIMIT}
+    default = (DEFAULT_REQUESTS if kind == "requests" else limits)[resource]
 
     def read_amount(container: Document) -> Decimal:
         amount = _get_amount(container, kind, resource) or _get_amount(container, "limits", resource) or default
@@ -89,7 +90,7 @@ def _check_container(container: Document, edition: Edition) -> Iterator[str]:
         yield "has a hostPort"
     request = _get_amount(container, "requests", "memory")
     limit = _get_amount(container, "limits", "memory")
-    default = DEFAULT_LIMITS["memory"]
+    default = DEFAULT_MEMORY_LIMIT
     if limit and not parse_quantity(limit):
         yield "has a memory limit of 0"
     elif edition < Edition.VERSION_0_6 and request and not limit and parse_quantity(request) > parse_quantity(default):

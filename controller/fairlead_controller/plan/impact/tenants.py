@@ -42,6 +42,7 @@ from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.tenant_quotas import list_namespace_settings
 from fairlead_wire.kubernetes.ingress_keys import REMEDY, KeyIndex, find_reserved_keys
 from fairlead_wire.kubernetes.quantities import parse_quantity
+from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.assignment import ObjectSpec
 
 _WORKLOADS = {
@@ -260,6 +261,8 @@ def _list_domains(cluster: Cluster) -> dict[str, str]:
 def _find_served_domains(granted: Mapping[str, str], owners: Mapping[str, str], objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each Ingress with a hostname that another tenant is granted."""
     for ingress in objects["ingresses"]:
+        if ingress["metadata"]["namespace"] == acme.NAMESPACE:  # These Ingresses only hold the certificates.
+            continue
         hosts = {rule.get("host", "") for rule in ingress["spec"].get("rules") or ()}
         for domain, tenant in sorted(granted.items()):
             wildcard = f"*.{domain.partition('.')[2]}"
@@ -475,13 +478,13 @@ def _find_excess_usage(namespace: _Namespace, objects: Objects) -> Iterator[Impa
     load_balancers = sum(service["spec"].get("type") == "LoadBalancer" for service in objects["services"])
     usage: dict[str, tuple[Decimal | int, str]] = {
         "pods": (len(pods), str(tenant.pods)),
-        "cpu": (sum(compute_usage(pod, "requests", "cpu") for pod in pods), tenant.cpu),
-        "memory": (sum(compute_usage(pod, "limits", "memory") for pod in pods), tenant.memory),
+        "cpu": (sum(compute_usage(pod, tenant, "requests", "cpu") for pod in pods), tenant.cpu),
+        "memory": (sum(compute_usage(pod, tenant, "limits", "memory") for pod in pods), tenant.memory),
         "storage": (sum(map(parse_quantity, sizes)), tenant.storage),
         "loadBalancers": (load_balancers, str(tenant.load_balancers)),
     }
     if namespace.scratch_quota:
-        usage["scratch"] = (sum(compute_usage(pod, "limits", SCRATCH) for pod in pods), namespace.scratch_quota)
+        usage["scratch"] = (sum(compute_usage(pod, tenant, "limits", SCRATCH) for pod in pods), namespace.scratch_quota)
     path = f"spec.tenants.{namespace.tenant}"
     if namespace.name != namespace.tenant:
         path += f".namespaces.{namespace.name.removeprefix(f'{namespace.tenant}-')}"

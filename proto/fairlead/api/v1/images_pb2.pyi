@@ -508,6 +508,7 @@ class DeleteFleetImageRequest(_message.Message):
     REFERENCE_FIELD_NUMBER: _builtins.int
     PLATFORM_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
+    ONLY_IF_UNUSED_FIELD_NUMBER: _builtins.int
     reference: _builtins.str
     """The fully qualified image reference, such as `registry.k8s.io/etcd:3.7.3-0`."""
     platform: _builtins.str
@@ -516,16 +517,19 @@ class DeleteFleetImageRequest(_message.Message):
     """Whether to also delete the builds that clusters need to add nodes or to roll back. For a tenant's member: whether
     to delete an image that a workload uses.
     """
+    only_if_unused: _builtins.bool
+    """Whether to refuse if a workload uses the image, or if that is unknown. Ignored up to version 0.5.0."""
     def __init__(
         self,
         *,
         reference: _builtins.str = ...,
         platform: _builtins.str = ...,
         force: _builtins.bool = ...,
+        only_if_unused: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "platform", b"platform", "reference", b"reference"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "only_if_unused", b"only_if_unused", "platform", b"platform", "reference", b"reference"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

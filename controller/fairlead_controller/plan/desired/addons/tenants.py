@@ -70,7 +70,6 @@ _REVISIONS = "replicasets.apps controllerrevisions.apps"
 REVISIONS_PER_WORKLOAD = 12
 """Kubernetes keeps ten old revisions by default, in addition to the two of a rollout."""
 DEFAULT_REQUESTS = {"cpu": "50m", "memory": "64Mi"}
-DEFAULT_LIMITS = {"memory": "256Mi"}
 MAX_USER_LENGTH = 64
 """The limit of a certificate's common name."""
 MAX_TENANTS = 500
@@ -104,7 +103,7 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
         retained += (
             _build_namespace(namespace, owners[namespace], tenant, edition),
             build_document("v1", "ResourceQuota", f"{namespace}/tenant", spec={"hard": quota}),
-            build_document("v1", "LimitRange", f"{namespace}/tenant", spec=_build_limit_range(bool(scratch))),
+            build_document("v1", "LimitRange", f"{namespace}/tenant", spec=_build_limit_range(tenant, bool(scratch))),
             build_document(
                 "networking.k8s.io/v1",
                 "NetworkPolicy",
@@ -126,10 +125,10 @@ def _build_namespace(namespace: str, name: str, tenant: Tenant, edition: Edition
     return add_annotations(build_namespace(namespace, labels=labels), annotations)
 
 
-def _build_limit_range(limits_scratch: bool) -> Document:
+def _build_limit_range(tenant: Tenant, limits_scratch: bool) -> Document:
     """Return the spec of a LimitRange. Without a default request, the scheduler would reserve the whole limit."""
     requests = dict(DEFAULT_REQUESTS)
-    limits = dict(DEFAULT_LIMITS)
+    limits = {"memory": tenant.default_memory_limit}
     if limits_scratch:
         requests[tenant_limits.SCRATCH] = "0"
         limits[tenant_limits.SCRATCH] = tenant_limits.DEFAULT_SCRATCH_LIMIT

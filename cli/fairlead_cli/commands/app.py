@@ -1,0 +1,324 @@
+"""`fairlead app`: operates the projects that `fairlead deploy` has released."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import nullcontext
+from dataclasses import asdict
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fairlead_cli.commands.access.tokens import parse_duration
+from fairlead_cli.commands.deploy import DEFAULT_TIMEOUT, ClusterOption, ProjectOption, TimeoutOption
+from fairlead_cli.deploy.compose import ComposeOptions, open_compose
+from fairlead_cli.deploy.deployment import ensure_namespace
+from fairlead_cli.deploy.history import History, ProjectRelease
+from fairlead_cli.deploy.kubectl import open_exec_command, require_kubectl
+from fairlead_cli.deploy.lock import lock_project
+from fairlead_cli.deploy.logs import follow_logs, read_logs
+from fairlead_cli.deploy.projects import ProjectSummary, list_projects, remove_project
+from fairlead_cli.deploy.registry import ProjectRegistry
+from fairlead_cli.deploy.releasing import ReleaseOptions, Releaser
+from fairlead_cli.deploy.rollback import draft_rollback
+from fairlead_cli.deploy.session import Namespace, Session, open_session
+from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label, get_name, to_object_name
+from fairlead_cli.deploy.translation.translate import choose_namespace
+from fairlead_cli.deploy.volume_copy import VolumeCopy
+from fairlead_cli.framework.options import DryRunFlag, YesFlag, YesOption, create_group_app, format_examples
+from fairlead_cli.framework.output import (
+    ListFormat,
+    ListOutputOption,
+    OutputFormat,
+    OutputOption,
+    exit_with_preview,
+    format_stream_item,
+    print_list,
+    print_result,
+)
+from fairlead_cli.framework.prompts import confirm_by_name, confirm_on_terminal
+from fairlead_cli.render.console import print_err, print_out
+from fairlead_cli.render.tables import format_table
+from fairlead_wire.display.formatting import format_duration, format_size
+from fairlead_wire.errors import FairleadError, Invalid, Missing
+from fairlead_wire.kubernetes.object_fields import get_field, is_pod_ready
+
+app = create_group_app("app", "Inspect, roll back and remove deployed projects.")
+
+
+@app.command(epilog=format_examples("fairlead app ls", "fairlead app ls -o json"))
+def ls(context: typer.Context, cluster: ClusterOption = "", output: ListOutputOption = ListFormat.TABLE) -> None:
+    """List the projects with their services, hostnames and volumes."""
+    projects = list_projects(open_session(context, cluster, only_reads=True))
+    names = (project.name for project in projects)
+    print_list(output, list(map(asdict, projects)), names, lambda _: _format_projects(projects))
+
+
+def _format_projects(projects: Sequence[ProjectSummary]) -> str:
+    if not projects:
+        return "No projects found. Run `fairlead deploy` in a directory with a compose.yaml."
+    rows = [
+        (
+            project.name,
+            str(project.release or ""),
+            ", ".join(f"{name} (not ready)" if name in project.unready_services else name for name in project.services),
+            ", ".join(project.hostnames),
+            ", ".join(project.volumes),
+        )
+        for project in projects
+    ]
+    return format_table(("PROJECT", "RELEASE", "SERVICES", "HOSTNAMES", "VOLUMES"), rows)
+
+
+@app.command(epilog=format_examples("fairlead app logs", "fairlead app logs web -f", "fairlead app logs -p shop db"))
+def logs(
+    context: typer.Context,
+    services: Annotated[
+        list[str] | None, typer.Argument(metavar="[SERVICE]...", help="Services to show. Default: all.")
+    ] = None,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new lines, also of new pods.")] = False,
+    tail: Annotated[
+        int, typer.Option("--tail", "-n", metavar="LINES", min=0, max=1_000_000, help="Lines from each container.")
+    ] = 100,
+    timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Show the time of each line.")] = False,
+    project: ProjectOption = "",
+    cluster: ClusterOption = "",
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Show the logs of all replicas of a project's services."""
+    _, namespace = _open_project(context, project, cluster, only_reads=True)
+    names = _check_services(namespace, services or ())
+    for line in (follow_logs if follow else read_logs)(namespace, names, tail):
+        text = f"{line.pod} | {f'{line.time} ' if timestamps else ''}{line.message}"
+        print_out(text if output is OutputFormat.TABLE else format_stream_item(output, asdict(line)))
+        sys.stdout.flush()
+
+
+@app.command(
+    "exec",
+    context_settings={"allow_interspersed_args": False},
+    epilog=format_examples("fairlead app exec web sh", "fairlead app exec -p shop db psql -U postgres < dump.sql"),
+)
+def execute(
+    context: typer.Context,
+    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Name of the service.")],
+    command: Annotated[list[str], typer.Argument(metavar="COMMAND...", help="Command and its arguments.")],
+    project: ProjectOption = "",
+    cluster: ClusterOption = "",
+) -> None:
+    """Run a command in one of a service's containers.
+
+    The exit code is that of the command. Options for Fairlead must precede the service. This command requires kubectl.
+    """
+    session, namespace = _open_project(context, project, cluster)
+    [name] = _check_services(namespace, [service])
+    pods = [
+        pod
+        for pod in namespace.list_objects("Pod", f"{SERVICE_LABEL}={name}")
+        if get_field(pod, "status", "phase") == "Running" and "deletionTimestamp" not in pod["metadata"]
+    ]
+    if not pods:
+        raise Missing(f"Service {service} has no running container.", f"Run `fairlead app logs {name}` for the cause.")
+    terminal = ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []
+    arguments = command[1:] if command[0] == "--" else command
+    with open_exec_command(session, namespace.name, get_name(max(pods, key=is_pod_ready)), name) as start:
+        raise typer.Exit(subprocess.call([*start, "--stdin", *terminal, "--", *arguments]))
+
+
+@app.command(epilog=format_examples("fairlead app history", "fairlead app history -p shop -o json"))
+def history(
+    context: typer.Context,
+    project: ProjectOption = "",
+    cluster: ClusterOption = "",
+    output: ListOutputOption = ListFormat.TABLE,
+) -> None:
+    """List a project's latest releases."""
+    _, namespace = _open_project(context, project, cluster)
+    stored = _read_history(namespace)
+    entries = [_describe_release(release, release is stored.current) for release in stored.releases]
+    rows = [
+        (
+            str(release.number),
+            "current" if release is stored.current else release.state.value,
+            f"{format_duration(max(0.0, time.time() - release.created_at))} ago",
+            release.user,
+            release.description,
+        )
+        for release in stored.releases
+    ]
+    table = format_table(("RELEASE", "STATE", "STARTED", "USER", "CHANGES"), rows)
+    print_list(output, entries, (row[0] for row in rows), lambda _: table)
+
+
+def _describe_release(release: ProjectRelease, is_current: bool) -> dict[str, object]:
+    return {
+        "release": release.number,
+        "state": release.state.value,
+        "current": is_current,
+        "create_time": datetime.fromtimestamp(release.created_at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "user": release.user,
+        "description": release.description,
+        "images": {service: image.reference for service, image in release.images.items()},
+    }
+
+
+@app.command(epilog=format_examples("fairlead app rollback", "fairlead app rollback 12 -p shop"))
+def rollback(
+    context: typer.Context,
+    number: Annotated[
+        int,
+        typer.Argument(
+            metavar="[RELEASE]",
+            show_default=False,
+            help="Number of the release, from `fairlead app history`. Default: the previous working release.",
+        ),
+    ] = 0,
+    project: ProjectOption = "",
+    cluster: ClusterOption = "",
+    timeout: TimeoutOption = DEFAULT_TIMEOUT,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Return to an earlier release, with its images, variables and files.
+
+    A rollback changes no data, and neither runs nor undoes a migration. It needs no source code and no Docker.
+    """
+    options = ReleaseOptions(parse_duration(timeout), yes, dry_run, output)
+    session, namespace = _open_project(context, project, cluster)
+    _read_history(namespace)  # A missing project has no namespace for the lock.
+    with nullcontext(namespace) if dry_run else lock_project(namespace, session.user) as locked:
+        stored = _read_history(locked)
+        draft, notes = draft_rollback(stored, number)
+        if session.has_controller:
+            references = [image.reference for image in draft.images.values()]
+            ProjectRegistry(session, namespace.name).require_images(references)
+        Releaser(session, locked, stored, options).release(draft, notes)
+
+
+@app.command(
+    epilog=format_examples(
+        "fairlead app copy ./uploads uploads",
+        "fairlead app copy ../db-data db -p shop --owner 999:999 --replace",
+    )
+)
+def copy(
+    context: typer.Context,
+    source: Annotated[Path, typer.Argument(metavar="DIRECTORY", help="Directory on this machine.")],
+    volume: Annotated[
+        str, typer.Argument(metavar="VOLUME", help="Name of the volume. It is created if it is missing.")
+    ],
+    owner: Annotated[
+        str, typer.Option("--owner", metavar="UID:GID", help="Owner of the copied files. Default: as on this machine.")
+    ] = "",
+    replaces: Annotated[bool, typer.Option("--replace", help="Delete the volume's current contents.")] = False,
+    project: ProjectOption = "",
+    cluster: ClusterOption = "",
+    timeout: TimeoutOption = DEFAULT_TIMEOUT,
+    yes: YesFlag = False,
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Copy a local directory into a project's volume.
+
+    First stop the programs that write to the directory. The services that use the volume restart after the upload.
+    You can also copy before the first release. This command requires kubectl.
+    """
+    ids = re.fullmatch(r"([0-9]{1,9}):([0-9]{1,9})", owner)
+    if owner and not ids:
+        raise Invalid(f"{owner!r} is not a valid owner.", "Use numeric IDs, such as `--owner 1000:1000`.")
+    if not source.is_dir():
+        raise Invalid(f"{source} is not a directory.", "Specify the directory whose contents belong in the volume.")
+    seconds = parse_duration(timeout)
+    require_kubectl()
+    session, namespace = _open_project(context, project, cluster)
+    claim = to_object_name(volume)
+    if replaces:
+        confirm_on_terminal(f"Permanently replace the contents of volume {namespace.name}/{claim}?", yes)
+    ensure_namespace(session, namespace)
+    with lock_project(namespace, session.user) as locked:
+        new_owner = (int(ids[1]), int(ids[2])) if ids else None
+        size = VolumeCopy(session, locked, source, claim, new_owner, replaces, seconds).run()
+    result = {"project": namespace.name, "volume": claim, "size_bytes": size}
+    print_result(output, result, lambda: f"Copied {format_size(size) or '0 bytes'} to volume {namespace.name}/{claim}.")
+
+
+@app.command(epilog=format_examples("fairlead app rm shop", "fairlead app rm shop-pr-7 --volumes --yes"))
+def rm(
+    context: typer.Context,
+    project: Annotated[str, typer.Argument(metavar="PROJECT", help="Name of the project.")],
+    with_volumes: Annotated[bool, typer.Option("--volumes", help="Also delete the volumes with their data.")] = False,
+    cluster: ClusterOption = "",
+    dry_run: DryRunFlag = False,
+    yes: YesOption = "",
+    output: OutputOption = OutputFormat.TABLE,
+) -> None:
+    """Remove a project's services, hostnames, releases and images.
+
+    The volumes stay unless you add --volumes, and the next release uses them again. The namespace also stays.
+    """
+    session, namespace = _open_project(context, project or "-", cluster)
+    summary = next((item for item in list_projects(session) if item.name == namespace.name), None)
+    if summary is None:
+        raise _build_missing_error(namespace)
+    deleted = summary.volumes if with_volumes else []
+    kept = [] if with_volumes else summary.volumes
+    result = {"project": summary.name, "services": summary.services, "deleted_volumes": deleted, "kept_volumes": kept}
+    parts = {"services": summary.services, "hostnames": summary.hostnames, "volumes with all their data": deleted}
+    lines = [f"This will remove project {summary.name} and its history."]
+    lines += (f"  It deletes these {noun}: {', '.join(names)}" for noun, names in parts.items() if names)
+    if dry_run:
+        exit_with_preview(output, result, *lines)
+    print_err("\n".join(lines))
+    confirm_by_name("project", summary.name, yes, "removed")
+    with lock_project(namespace, session.user) as locked:
+        remove_project(locked, deleted)
+        try:
+            ProjectRegistry(session, namespace.name).delete_unused(())
+        except FairleadError as error:
+            print_err(f"Warning: The project's images were kept. {error}")
+    remark = f" Kept the volumes {', '.join(kept)}. To delete them, repeat the command with --volumes." if kept else ""
+    print_result(output, result, lambda: f"Removed project {summary.name}.{remark}")
+
+
+def _open_project(
+    context: typer.Context, project: str, cluster: str, *, only_reads: bool = False
+) -> tuple[Session, Namespace]:
+    if not project:
+        try:
+            with open_compose(ComposeOptions()) as compose:
+                project = compose.read_name()
+        except FairleadError as error:
+            error.next_step = "Select a project with `-p PROJECT`. `fairlead app ls` lists the projects."
+            raise
+    name = choose_namespace(project)
+    session = open_session(context, cluster, only_reads=only_reads)
+    return session, session.open_namespace(name)
+
+
+def _read_history(namespace: Namespace) -> History:
+    stored = History(namespace)
+    if not stored.releases:
+        raise _build_missing_error(namespace)
+    return stored
+
+
+def _build_missing_error(namespace: Namespace) -> Missing:
+    return Missing(f"Project {namespace.name} is not deployed.", "Run `fairlead app ls` to list the projects.")
+
+
+def _check_services(namespace: Namespace, services: Sequence[str]) -> list[str]:
+    """Return the Kubernetes names of these services. Raises `Missing`."""
+    workloads = (item for kind in ("Deployment", "Job", "CronJob") for item in namespace.list_objects(kind))
+    known = sorted({get_label(item, SERVICE_LABEL) for item in workloads})
+    if not known:
+        raise _build_missing_error(namespace)
+    for service in services:
+        if to_object_name(service) not in known:
+            raise Missing(f"Project {namespace.name} has no service {service}.", f"Choose one of {', '.join(known)}.")
+    return list(map(to_object_name, services))

@@ -1,0 +1,1 @@
+"""`fairlead deploy` and `fairlead app`: releases a Compose project with the user's own Kubernetes credential."""

@@ -1,0 +1,162 @@
+"""Finds out what a release will change, through dry runs of the requests that will apply it.
+
+A dry run also passes through the cluster's admission policies, so most rejections come before the first change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from http import HTTPStatus
+
+from fairlead_cli.deploy.changes import (
+    Action,
+    Change,
+    ObjectKey,
+    describe_creation,
+    describe_object,
+    describe_removal,
+    describe_update,
+    get_key,
+    needs_replacement,
+)
+from fairlead_cli.deploy.session import Namespace, Session
+from fairlead_cli.deploy.translation.inputs import Document
+from fairlead_cli.deploy.translation.objects import (
+    MANAGER,
+    MANAGER_LABEL,
+    PLACEMENT_LABEL,
+    build_object,
+    get_label,
+    get_name,
+    get_pod_template,
+    list_claims,
+)
+from fairlead_cli.kubeconfigs.api_client import ApiError
+from fairlead_wire.errors import Problem, Refused
+from fairlead_wire.kubernetes.object_fields import get_field, get_list
+from fairlead_wire.protocol import acme
+from fairlead_wire.reasons import Reason
+
+CLAIM = "PersistentVolumeClaim"
+PRUNED_KINDS = ("Ingress", "CronJob", "Deployment", "Service")
+"""In the order of their deletion. Volumes are never deleted, and Secrets stay for rollbacks."""
+QUOTA_ADVICE = "Request less, or ask a fleet admin to raise the tenant's `memory`, `cpu`, `storage` or `pods`"
+_PASSING_POD_REJECTIONS = ("exceeded quota", "serviceaccount")
+"""An old pod can free its quota first, and a new namespace gets its ServiceAccount within a moment."""
+
+
+def read_live_objects(namespace: Namespace) -> dict[ObjectKey, Document]:
+    """Return the objects with which a release can collide, and the project's Secrets."""
+    objects = [item for kind in (*PRUNED_KINDS, CLAIM) for item in namespace.list_objects(kind, "")]
+    return {get_key(item): item for item in (*objects, *namespace.list_objects("Secret"))}
+
+
+def is_managed(document: Document) -> bool:
+    """Return whether `fairlead deploy` created an object."""
+    return get_label(document, MANAGER_LABEL) == MANAGER
+
+
+def plan_changes(session: Session, namespace: Namespace, objects: Sequence[Document]) -> list[Change]:
+    """Return a change for each object of a release, and for each that it drops. Raises `Refused`."""
+    live = read_live_objects(namespace)
+    problems = [*_check_hostnames(session, namespace, objects), *_check_claims(objects, live)]
+    changes = []
+    for desired in (item for item in objects if not get_label(item, PLACEMENT_LABEL)):
+        try:
+            changes.append(_plan_object(namespace, desired, live.get(get_key(desired))))
+        except ApiError as error:
+            advice = f". {QUOTA_ADVICE}" if "exceeded quota" in error.cause else ""
+            problems.append(Problem(" ".join(get_key(desired)), f"{error.cause}{advice}."))
+    if problems:
+        raise Refused(
+            "The cluster does not accept this release. Nothing was changed.",
+            "Correct these problems, and run the command again.",
+            problems,
+            Reason.RELEASE_REJECTED,
+        )
+    used = {
+        *map(get_key, objects),
+        *((CLAIM, name) for item in objects for name in list_claims(get_pod_template(item))),
+    }
+    dropped = (item for key, item in live.items() if key not in used and key[0] != "Secret" and is_managed(item))
+    return [*changes, *map(describe_removal, dropped)]
+
+
+def _plan_object(namespace: Namespace, desired: Document, live: Document | None) -> Change:
+    kind = desired["kind"]
+    if live and "deletionTimestamp" in live["metadata"]:
+        raise ApiError(HTTPStatus.CONFLICT, "it is being deleted")
+    if live and kind in (CLAIM, "Secret"):  # A claim cannot change, and a Secret's name identifies its data.
+        return describe_object(Action.KEEP, desired, _compare_sizes(desired, live))
+    if live and not is_managed(live):
+        raise ApiError(HTTPStatus.CONFLICT, "it exists, but is not from `fairlead deploy`. Delete it, or rename one")
+    if kind == "Secret" and "data" not in desired:
+        raise ApiError(HTTPStatus.NOT_FOUND, "it was deleted. Deploy that version from its source instead")
+    if live and needs_replacement(desired, live):
+        return describe_object(Action.REPLACE, desired, "address")
+    if kind == "Job":
+        _try_pod(namespace, desired)
+        return describe_object(Action.RUN, desired)
+    applied = _try_object(namespace, desired)
+    change = describe_update(applied, live) if live else describe_creation(desired)
+    if change.has_effect and get_pod_template(desired):
+        _try_pod(namespace, desired)
+    return change
+
+
+def _compare_sizes(desired: Document, live: Document) -> str:
+    wanted, size = (get_field(item, "spec", "resources", "requests", "storage") for item in (desired, live))
+    return "" if wanted == size else f"keeps its size of {size}"
+
+
+def _try_object(namespace: Namespace, document: Document) -> Document:
+    try:
+        return namespace.apply(document, is_dry_run=True)
+    except ApiError as error:
+        if error.status != HTTPStatus.NOT_FOUND:  # `--dry-run` does not create the namespace.
+            raise
+        return document
+
+
+def _try_pod(namespace: Namespace, workload: Document) -> None:
+    """Raise `ApiError` if the cluster would accept a workload, but reject its pods."""
+    pod = build_object("Pod", namespace.name, "fairlead-dry-run", spec=get_pod_template(workload)["spec"])
+    try:
+        _try_object(namespace, pod)
+    except ApiError as error:
+        if not any(text in error.cause for text in _PASSING_POD_REJECTIONS):
+            raise
+
+
+def _check_claims(objects: Sequence[Document], live: Mapping[ObjectKey, Document]) -> Iterator[Problem]:
+    available = {*live, *map(get_key, objects)}
+    for name in sorted({name for item in objects for name in list_claims(get_pod_template(item))}):
+        if (CLAIM, name) not in available:
+            advice = f"Create it with `fairlead app copy DIRECTORY {name}`, or remove `external`."
+            yield Problem(f"volume {name}", f"This external volume does not exist. {advice}")
+
+
+def _check_hostnames(session: Session, namespace: Namespace, objects: Sequence[Document]) -> Iterator[Problem]:
+    """Yield a problem for each hostname that another Ingress serves, as production does for a preview's `x-ports`."""
+    wanted = {host for item in objects if item["kind"] == "Ingress" for host in list_hostnames(item)}
+    if not wanted:
+        return
+    if not get_list(namespace.api.get("/apis/networking.k8s.io/v1/ingressclasses"), "items"):
+        advice = "A fleet admin must set `addons.ingress: {hostPorts: true}` in the cluster spec."
+        yield Problem(", ".join(sorted(wanted)), f"The cluster has no ingress. {advice}")
+    for name in session.own_namespaces or [""]:
+        for ingress in replace(namespace, name=name).list_objects("Ingress", ""):
+            owner = ingress["metadata"]["namespace"]
+            # The ACME issuer's Ingresses only hold the certificates.
+            is_own = owner == acme.NAMESPACE or (owner == namespace.name and is_managed(ingress))
+            for host in [] if is_own else wanted.intersection(list_hostnames(ingress)):
+                advice = "Choose another hostname with `--host`, or delete that Ingress."
+                yield Problem(host, f"Ingress {owner}/{get_name(ingress)} serves this hostname. {advice}")
+
+
+def list_hostnames(ingress: Document) -> list[str]:
+    """Return the hostnames whose root path an Ingress serves."""
+    rules = get_list(ingress, "spec", "rules")
+    paths = ((rule.get("host"), item.get("path")) for rule in rules for item in get_list(rule, "http", "paths"))
+    return [host for host, path in paths if host and path in (None, "", "/")]

@@ -1,0 +1,1 @@
+"""Translates a Compose project into ordinary Kubernetes objects. No I/O. Start with `translate.py`."""
