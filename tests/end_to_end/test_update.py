@@ -62,6 +62,7 @@ def soak(upstream, tmp_path_factory):
         install_wheel(home, upstream[1])
 
     def install_and_upgrade(soak):
+        soak.model.has_project = False
         install_with_application(soak, CURRENT_VERSION, "released/bin/")
         soak.edit_spec(addons={"ingress": {"allowLists": {"office": ["198.51.100.0/24"]}}})  # a ConfigMap to replace
         soak.edit_spec(tenants={"shop": {"admins": ["alice"]}})

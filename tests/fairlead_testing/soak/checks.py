@@ -6,7 +6,7 @@ from base64 import b64decode
 
 from fairlead_controller.plan import catalog
 from fairlead_testing.lab.etcd_members import list_voters
-from fairlead_testing.soak.application import READ_RECORDS, STORE_POD, format_page
+from fairlead_testing.soak.application import CHART, READ_RECORDS, STORE_POD, format_image, format_page
 from fairlead_testing.soak.cluster import CLUSTER, Soak
 from fairlead_testing.soak.workload import WRITES_NAMESPACE, is_ready
 
@@ -35,7 +35,7 @@ def assert_cluster_is_settled(soak: Soak) -> None:
 
 
 def assert_cluster_works(soak: Soak) -> None:
-    """Check that the sample pod starts and resolves a Service, that a Secret is readable, and the site's version."""
+    """Check that the sample pod starts and resolves a Service, that a Secret is readable, and the versions."""
     soak.kubectl("apply -f nginx-test-pod.yaml")
     soak.kubectl(f"wait pod/nginx-test --for=condition=Ready --timeout={POD_START_SECONDS}s")
     soak.kubectl("exec nginx-test -- getent hosts kubernetes")
@@ -43,6 +43,7 @@ def assert_cluster_works(soak: Soak) -> None:
     secret = soak.workload.request_api("GET", "/api/v1/namespaces/default/secrets/password")
     assert b64decode(secret["data"]["value"]).decode() == PASSWORD
     assert soak.workload.load_page() == format_page(soak.model.site_version)
+    assert format_image(soak.model.chart_version) in soak.read_image(CHART)
 
 
 def read_stored_keys(soak: Soak) -> set[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import pickle
+import shutil
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -28,6 +29,7 @@ from fairlead_testing.lab.installed_cluster import InstalledCluster
 from fairlead_testing.lab.server_disks import create_disk, remove_disk
 from fairlead_testing.lab.systemd_servers import create_servers, get_server_address, run_on_server
 from fairlead_testing.lab.workstation import Workstation, grant_ssh_access
+from fairlead_testing.programs import ensure_compose
 from fairlead_testing.soak import application
 from fairlead_testing.soak.history import Check, Probe, Problem, Request, Rollback
 from fairlead_testing.soak.notifications import Inbox
@@ -58,7 +60,12 @@ class Model:
     version: str = PREVIOUS_VERSION
     images: dict[str, str] = field(default_factory=dict)
     """The references of the components that do not have their pinned version, by name."""
+    chart_version: int = 1
     site_version: int = 1
+    newest_site_version: int = 0
+    """Higher than `site_version` after a rollback, so that every release pushes a new image."""
+    has_project: bool = True
+    """False if the site has plain manifests, because a version of Fairlead without `deploy` installed the cluster."""
     acknowledged: list[Request] = field(default_factory=list)
     snapshot_before_upgrade: tuple[str, float] = ("", 0)
     """The name of a snapshot of the previous minor version, and a time before its creation."""
@@ -116,16 +123,47 @@ class Soak:
             path.write_text(text)
 
     def push_image(self, reference: str) -> None:
-        """Push an image of this machine's Docker, as a member of the `docker` group."""
+        """Push an image of this machine's Docker."""
+        self.run_with_docker(f"fairlead images push {reference} --engine unix://{get_docker_socket()}")
+
+    def publish_chart(self) -> None:
+        """Build and push the image of the chart's current version, and write the chart."""
+        application.build_image(self.user.home / "chart", self.model.chart_version)
+        self.push_image(application.format_image(self.model.chart_version))
+        application.write_chart(self.user.home / "chart.tgz", self.model.chart_version)
+
+    def install_compose(self) -> None:
+        """Copy Docker Compose to the user's PATH, because the user cannot read this machine's cache."""
+        shutil.copy(ensure_compose(), self.user.home / "venv/bin/docker-compose")
+
+    def deploy_site(self, is_broken: bool = False) -> str:
+        """Release a new version of the site. Return the output, or the errors of a broken version."""
+        self.model.newest_site_version += 1
+        application.write_project(self.user.home / "site", self.model.newest_site_version, is_broken)
+        output = self.run_with_docker("fairlead deploy -f site/compose.yaml", 1 if is_broken else 0)
+        if not is_broken:
+            self.model.site_version = self.model.newest_site_version
+        return output
+
+    def list_releases(self) -> list[dict[str, Any]]:
+        """Return the site's history, oldest first."""
+        return self.user.json(f"fairlead app history -p {application.PROJECT}")
+
+    def release_site(self) -> None:
+        """Release a new version of the site, and check that it is served and continues the history."""
+        if not self.model.has_project:
+            return
+        previous = self.list_releases()[-1]["release"]
+        self.deploy_site()
+        assert self.workload.load_page() == application.format_page(self.model.site_version)
+        latest = self.list_releases()[-1]
+        assert (latest["release"], latest["current"]) == (previous + 1, True)
+
+    def run_with_docker(self, line: str, code: int = 0) -> str:
+        """Run a command with this machine's Docker, as a member of the `docker` group."""
         socket = Path(get_docker_socket())
         member = replace(self.user, groups=(socket.stat().st_gid,))
-        member.run(f"fairlead images push {reference} --engine unix://{socket}")
-
-    def publish_site(self) -> None:
-        """Build and push the site's current version, and write its chart."""
-        application.build_image(self.user.home / "site", self.model.site_version)
-        self.push_image(application.format_image(self.model.site_version))
-        application.write_chart(self.user.home / "site.tgz", self.model.site_version)
+        return member.run(f"DOCKER_HOST=unix://{socket} {line}", code)
 
     def issue_workload_kubeconfig(self) -> Path:
         self.user.run(f"fairlead kubeconfig {CLUSTER} --static --out {WORKLOAD_KUBECONFIG}")
@@ -186,9 +224,14 @@ class Soak:
     # Observations
 
     def list_pods(self, app: str) -> dict[str, str]:
-        """Return the node of each ready pod of the site or the store."""
-        pods = self.workload.request_api("GET", f"/api/v1/namespaces/default/pods?labelSelector=app={app}")["items"]
-        return {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods if is_ready(pod)}
+        """Return the node of each ready pod of a workload, such as the site or the store."""
+        pods = self.workload.request_api("GET", "/api/v1/namespaces/default/pods")["items"]
+        ready = (pod for pod in pods if application.get_app(pod) == app and is_ready(pod))
+        return {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in ready}
+
+    def read_image(self, deployment: str) -> str:
+        item = self.workload.request_api("GET", f"/apis/apps/v1/namespaces/default/deployments/{deployment}")
+        return item["spec"]["template"]["spec"]["containers"][0]["image"]
 
     def check_leaks(self, ignored: tuple[str, ...] = ()) -> list[Problem]:
         """Return a problem if packets for Services or pods have left a server since the previous call.

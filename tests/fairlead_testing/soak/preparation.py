@@ -66,9 +66,14 @@ def install_with_application(soak: Soak, version: str = PREVIOUS_VERSION, direct
     install = f"{directory}fairlead install --bundle {directory}{version}.tar"
     soak.model.version = version
     soak.installed.install(install)
-    soak.publish_site()
-    soak.edit_spec(charts=[{"name": application.SITE, "namespace": "default", "chart": "site.tgz"}])
+    soak.publish_chart()
+    soak.edit_spec(charts=[{"name": application.CHART, "namespace": "default", "chart": "chart.tgz"}])
     soak.user.run(f"{install} {soak.model.controller} --images-only {INSTALL_OPTIONS}")
     soak.user.run(directory + APPLY)
+    if soak.model.has_project:
+        soak.install_compose()
+        soak.deploy_site()
+    else:
+        soak.apply_objects(*application.build_site_objects())
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": WRITES_NAMESPACE}}
     soak.apply_objects(namespace, SECRET, application.build_budget(1), *application.build_store_objects())

@@ -22,7 +22,7 @@ from uuid import uuid4
 from fairlead_controller.plan import ports
 from fairlead_testing.lab.busy_client import ApiServerClient, build_tls_context
 from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials
-from fairlead_testing.soak.application import REPLICAS, SITE_HOST, STORE_HOST
+from fairlead_testing.soak.application import REPLICAS, SITE_HOST, STORE_HOST, get_app
 from fairlead_testing.soak.history import PERIOD_SECONDS, History, Probe, Request, Sample
 
 WRITES_NAMESPACE = "writes"
@@ -81,9 +81,9 @@ class Workload:
 
     def take_sample(self) -> Sample:
         """Read the pods and then the cordons, so that a sample never shows an eviction without its cordon."""
-        pods = self.request_api("GET", "/api/v1/namespaces/default/pods?labelSelector=app")["items"]
+        pods = list(filter(get_app, self.request_api("GET", "/api/v1/namespaces/default/pods")["items"]))
         nodes = self.request_api("GET", "/api/v1/nodes?fieldSelector=spec.unschedulable=true")["items"]
-        ready = [pod["metadata"]["labels"]["app"] for pod in pods if is_ready(pod)]
+        ready = [get_app(pod) for pod in pods if is_ready(pod)]
         is_complete = all(ready.count(name) >= count for name, count in REPLICAS.items())
         unready = (pod["metadata"] for pod in pods if not is_ready(pod))
         starting = frozenset(metadata["uid"] for metadata in unready if "deletionTimestamp" not in metadata)

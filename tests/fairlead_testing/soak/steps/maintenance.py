@@ -1,4 +1,4 @@
-"""Routine changes: a rolling reboot, an upgrade of the agents, and a new version of the site's chart."""
+"""Routine changes: a rolling reboot, an upgrade of the agents, and new versions of the site and the chart."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from fairlead_testing.lab.agent_images import CRASH_AFTER_CONNECTING, build_agent_variant
 from fairlead_testing.lab.systemd_servers import read_boot_id, run_on_server
-from fairlead_testing.soak.application import REPLICAS, SITE, build_budget
+from fairlead_testing.soak.application import CRASH_MESSAGE, PROJECT, REPLICAS, SITE, build_budget, format_page
 from fairlead_testing.soak.cluster import APPLY, CLUSTER, Soak
 from fairlead_testing.soak.history import Check, Probe, Problem, check_waves
 from fairlead_testing.soak.step import Step
@@ -82,11 +82,29 @@ def upgrade_agents(soak: Soak) -> None:
 
 
 def upgrade_chart(soak: Soak) -> None:
-    soak.model.site_version += 1
-    soak.publish_site()
+    soak.model.chart_version += 1
+    soak.publish_chart()
     with soak.expect_no_restart():
         soak.user.run(APPLY)
-    assert len(set(soak.list_pods(SITE).values())) == REPLICAS[SITE], "the replicas share a node"
+
+
+def release_and_roll_back(soak: Soak) -> None:
+    """Release a healthy version of the site, then a broken one, and return to the version from before both."""
+    previous = soak.model.site_version
+    with soak.expect_no_restart():
+        soak.release_site()
+        pods = soak.list_pods(SITE)
+        assert len(set(pods.values())) == REPLICAS[SITE], "the replicas share a node"
+
+        assert CRASH_MESSAGE in soak.deploy_site(is_broken=True)
+        assert soak.list_pods(SITE) == pods
+        assert soak.workload.load_page() == format_page(soak.model.site_version)
+
+        soak.user.run(f"fairlead app rollback -p {PROJECT}")
+        soak.model.site_version = previous
+        assert soak.workload.load_page() == format_page(previous)
+    states = [(release["state"], release["current"]) for release in soak.list_releases()[-3:]]
+    assert states == [("deployed", False), ("failed", False), ("deployed", True)]
 
 
 def _list_upgrade_states(soak: Soak) -> list[str]:
@@ -97,4 +115,5 @@ STEPS = [
     Step("reboot", reboot_nodes, DRAIN_LIMITS | {Probe.PORT: 240}),
     Step("agent-upgrade", upgrade_agents),
     Step("chart-upgrade", upgrade_chart),
+    Step("deploy", release_and_roll_back),
 ]

@@ -13,6 +13,7 @@ from fairlead_testing.soak.checks import assert_cluster_is_settled
 from fairlead_testing.soak.cluster import APPLY, CLUSTER, SSH_OPTIONS, Soak
 from fairlead_testing.soak.history import Probe
 from fairlead_testing.soak.step import Step
+from fairlead_testing.soak.steps.maintenance import upgrade_chart
 
 FORMER_ADMIN = "contractor"
 _RBAC = "rbac.authorization.k8s.io"
@@ -53,6 +54,7 @@ def restore_etcd(soak: Soak) -> None:
     assert_cluster_is_settled(soak)
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
     soak.wait_for_current_routes()
+    soak.release_site()
 
 
 def restore_volume(soak: Soak) -> None:
@@ -66,19 +68,19 @@ def restore_volume(soak: Soak) -> None:
 
 
 def restore_controller(soak: Soak) -> None:
-    """Restore a backup of the controller that is older than the site's version."""
+    """Restore a backup of the controller that is older than the versions of the chart and the site."""
     controller = f"fairlead controller --host {soak.model.controller} {SSH_OPTIONS}"
     (soak.user.home / "fleet.db").unlink(missing_ok=True)
     soak.user.run(f"{controller} backup --out fleet.db")
-    soak.model.site_version += 1
-    soak.publish_site()
-    soak.user.run(APPLY)
+    upgrade_chart(soak)
+    soak.release_site()
     with soak.expect_no_restart():
         soak.user.run(f"{controller} restore --from fleet.db")
         soak.wait_for("all agents have reported", lambda: _count_reports(soak) == len(soak.model.members))
         soak.user.run(f"{APPLY} --no-wait")
         soak.user.run("fairlead fleet confirm --yes")
         soak.user.run(f"fairlead rollout status {CLUSTER} --wait")
+    soak.release_site()
 
 
 def recover_quorum(soak: Soak) -> None:
@@ -98,6 +100,7 @@ def recover_quorum(soak: Soak) -> None:
     assert_cluster_is_settled(soak)
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
     soak.wait_for_current_routes()
+    soak.release_site()
 
 
 def _has_access(soak: Soak) -> bool:

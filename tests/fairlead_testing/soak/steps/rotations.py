@@ -5,6 +5,7 @@ from __future__ import annotations
 from base64 import b64decode
 from dataclasses import dataclass
 from functools import partial
+from itertools import product
 
 from fairlead_controller.plan import paths, ports
 from fairlead_controller.plan.desired import certificates
@@ -12,7 +13,7 @@ from fairlead_testing.lab.busy_cluster import read_kubeconfig_credentials
 from fairlead_testing.lab.credentials import Credential, Endpoint
 from fairlead_testing.lab.systemd_servers import get_server_address, run_on_server
 from fairlead_testing.lab.workloads import eventually
-from fairlead_testing.soak.application import SITE, format_image
+from fairlead_testing.soak.application import CHART, SITE
 from fairlead_testing.soak.checks import PASSWORD, assert_cluster_is_settled
 from fairlead_testing.soak.cluster import CLUSTER, LAB, WORKLOAD_KUBECONFIG, Soak
 from fairlead_testing.soak.step import Step
@@ -101,13 +102,13 @@ def reissue_node_certificates(soak: Soak) -> None:
 
 
 def rotate_fleet_ca(soak: Soak) -> None:
-    """Rotate the CA of the controller, the agents and the registry. Every node must then pull the site's image."""
+    """Rotate the CA of the controller, the agents and the registry. Every node must then pull the user's images."""
     with soak.expect_no_restart():
         soak.user.run("fairlead fleet rotate-ca --yes")
-    image = format_image(soak.model.site_version)
-    for node in soak.model.members:
+    for name, node in product((SITE, CHART), soak.model.members):
+        options = f"--image={soak.read_image(name)} --image-pull-policy=Always --labels=soak=pull"
         placement = f"""--overrides='{{"spec": {{"nodeName": "{node}"}}}}'"""
-        soak.kubectl(f"run pull-{node} --image={image} --image-pull-policy=Always --labels=soak=pull {placement}")
+        soak.kubectl(f"run pull-{name}-{node} {options} {placement}")
     soak.kubectl("wait pods --selector=soak=pull --for=condition=Ready --timeout=5m")
     assert "/pull-" not in soak.kubectl("get events --field-selector=reason=Failed -o name")
     soak.kubectl("delete pods --selector=soak=pull")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 
+from fairlead_cli.deploy.registry import TAG_PREFIX
 from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS
 from fairlead_testing.lab.lost_server import can_take_over, format_takeover
 from fairlead_testing.lab.systemd_servers import cut_power, enable_ufw, get_server_address, power_on, run_on_server
@@ -76,7 +77,9 @@ def take_over(soak: Soak) -> None:
         assert f"fairlead node replace {lost}" in soak.user.run(format_takeover(survivor))
     soak.model.controller = survivor
     lost_images = [image["reference"] for image in soak.user.json("fairlead images ls")["lost_images"]]
-    assert [reference for reference in lost_images if "/fairlead-test/" in reference] == []
+    assert [
+        reference for reference in lost_images if "/fairlead-test/" in reference or f":{TAG_PREFIX}" in reference
+    ] == []
     new = _add_spare_server(soak)
     soak.swap_member(lost, new)
     soak.user.run(f"fairlead node replace {lost} --with {new} -y")
@@ -86,6 +89,7 @@ def take_over(soak: Soak) -> None:
     assert run_image(soak, unused_image, [new]) == {new: unused_page}
     _expect_harmless_return(soak, lost)
     soak.reinstall_server(lost)
+    soak.release_site()
 
 
 def _add_spare_server(soak: Soak) -> str:

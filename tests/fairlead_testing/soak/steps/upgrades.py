@@ -48,12 +48,13 @@ def upgrade_minor_version(soak: Soak) -> None:
 def restore_previous_version(soak: Soak) -> None:
     """Restore a snapshot from before the minor upgrade and every later step.
 
-    The restore reverts the site's release, so the cluster is degraded until the next apply. An earlier step may have
-    moved the volume, which `--volumes` finds on its new node.
+    The restore reverts the chart's release, so the cluster is degraded until the next apply. It also reverts the site
+    and its history. An earlier step may have moved the volume, which `--volumes` finds on its new node.
     """
     if soak.model.version == PREVIOUS_VERSION:
         upgrade_minor_version(soak)
     upgrade_chart(soak)
+    soak.release_site()
     snapshot, created = soak.model.snapshot_before_upgrade
     revisions = soak.user.json(f"fairlead rollout history {CLUSTER}")
     previous = max(item["number"] for item in revisions if item["kubernetes_version"] == PREVIOUS_VERSION)
@@ -69,6 +70,7 @@ def restore_previous_version(soak: Soak) -> None:
     soak.wait_until_ready()
     assert_cluster_is_settled(soak)
     soak.user.run(f"fairlead rollout confirm {CLUSTER} -y")
+    soak.release_site()
 
 
 def _return_to_previous_version(soak: Soak) -> None:
