@@ -23,6 +23,7 @@ from fairlead_cli.deploy.history import History, ProjectRelease
 from fairlead_cli.deploy.kubectl import open_exec_command, require_kubectl
 from fairlead_cli.deploy.lock import lock_project
 from fairlead_cli.deploy.logs import follow_logs, read_logs
+from fairlead_cli.deploy.planning import CLAIM
 from fairlead_cli.deploy.projects import ProjectSummary, list_projects, remove_project
 from fairlead_cli.deploy.registry import ProjectRegistry
 from fairlead_cli.deploy.releasing import ReleaseOptions, Releaser
@@ -221,6 +222,7 @@ def copy(
     project: ProjectOption = "",
     cluster: ClusterOption = "",
     timeout: TimeoutOption = DEFAULT_TIMEOUT,
+    dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
@@ -238,6 +240,11 @@ def copy(
     require_kubectl()
     session, namespace = _open_project(context, project, cluster)
     claim = to_object_name(volume)
+    if dry_run:
+        exists = namespace.get(CLAIM, claim) is not None
+        action = "replace the contents of" if replaces else "fill the empty"
+        summary = f"This will {action if exists else 'create the'} volume {namespace.name}/{claim} with {source}."
+        exit_with_preview(output, {"project": namespace.name, "volume": claim, "exists": exists}, summary)
     if replaces:
         confirm_on_terminal(f"Permanently replace the contents of volume {namespace.name}/{claim}?", yes)
     ensure_namespace(session, namespace)

@@ -75,7 +75,7 @@ def test_aliases_resolve_to_fairlead_commands(typed: str, meant: str) -> None:
         ("logs shop", "`kubectl logs`"),
         ("helm install shop", "`spec.charts`"),
         ("charts", "`spec.charts`"),
-        ("deploy shop", "`kubectl apply -f FILE`"),
+        ("compose up", "`fairlead deploy`"),
         ("history", "`fairlead rollout history`"),
         ("sites", "`fairlead status`"),
         ("alerts", "`fairlead notify`"),

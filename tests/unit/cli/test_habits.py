@@ -22,6 +22,8 @@ EXEMPTIONS = {
         "images sbom",
         # These run until Ctrl-C and have no result.
         *("top", "tunnel"),
+        # This prints the output of another program.
+        "app exec",
     },
     "default cluster": {
         # kubectl runs this command, which must keep working when a second cluster is created.
