@@ -104,6 +104,7 @@ def test_renamed_volume_and_a_rollback_without_the_controller_delete_no_data(use
         user.run("fairlead app rollback")
     finally:
         docker.run("exec", LAB.nodes[0], "docker", "start", "fairlead-controller")
+        eventually(lambda: user.succeeds("fairlead status"), "the controller has started", 300)
     assert read_log() == log
     assert len(user.json("kubectl -n staging get pvc")["items"]) == 2
 

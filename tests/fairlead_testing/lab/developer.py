@@ -76,6 +76,11 @@ class Developer:
         assert process.returncode == code, errors or output
         return output
 
+    def succeeds(self, line):
+        with self.start(line) as process:
+            process.communicate(timeout=TIMEOUT_SECONDS)
+        return process.returncode == 0
+
     def json(self, line, code=0):
         return json.loads(self.run(f"{line} -o json", code))
 
