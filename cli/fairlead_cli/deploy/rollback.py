@@ -19,8 +19,9 @@ from fairlead_cli.deploy.translation.objects import (
     list_claims,
     to_object_name,
 )
+from fairlead_cli.deploy.translation.translate import Stages
 from fairlead_wire.errors import Missing
-from fairlead_wire.kubernetes.object_fields import get_field
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_field
 
 DOWNGRADE = "downgrade"
 
@@ -33,7 +34,7 @@ def draft_rollback(history: History, number: int) -> tuple[ProjectRelease, list[
     jobs = {get_label(item, SERVICE_LABEL) for item in filter(is_one_time_service, later)}
     draft = replace(
         target,
-        stages=list(filter(None, stages)),
+        stages=_move_routes_first(list(filter(None, stages)), history.current),
         hosts=history.releases[-1].hosts,
         origin=target.first_number,
         description=f"rollback to release {target.number}",
@@ -46,6 +47,23 @@ def draft_rollback(history: History, number: int) -> tuple[ProjectRelease, list[
     stores = {name for release in started for name in list_upgraded_stores(target, release, release.objects)}
     notes += (Note(DOWNGRADE, name, message) for name in sorted(stores))
     return draft, notes
+
+
+def _move_routes_first(stages: Stages, current: ProjectRelease | None) -> Stages:
+    """Return the stages with those routes first that change, and that the running pods can already serve.
+
+    The pods of an earlier release do not have the port names of the current routes.
+    """
+    running = {get_key(item): item for item in (current.objects if current else ())}
+
+    def is_early(item: Document) -> bool:
+        old = running.get(get_key(item))
+        if item["kind"] != "Ingress" or old is None or old["spec"] == item["spec"] or get_annotations(item):
+            return False  # An annotation can stand for a password, which only the earlier pods check.
+        return ("Service", item["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"]) in running
+
+    early = [item for stage in stages for item in stage if is_early(item)]
+    return list(filter(None, (early, *([item for item in stage if item not in early] for stage in stages))))
 
 
 def list_upgraded_stores(previous: ProjectRelease, failed: ProjectRelease, started: Iterable[Document]) -> list[str]:

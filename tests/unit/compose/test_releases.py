@@ -157,6 +157,19 @@ def test_rollback_runs_no_migration_and_notes_an_older_database(namespace, state
     assert {(note.code, note.service) for note in notes} == {("migration-not-undone", "migrate"), (DOWNGRADE, "db")}
 
 
+def test_rollback_moves_a_hostname_back_before_it_replaces_the_pods(namespace):
+    history = History(namespace)
+    stages = ()
+    for destination in ("web:80", "proxy:80"):
+        images, translation = translate({"web": {}, "proxy": {}}, {"a.test": destination}, stages)
+        stages = translation.stages
+        record(history, ProjectRelease(0, stages, images, {}, "salt"))
+    [route], *others = draft_rollback(history, 1)[0].stages
+    assert list_routed_ports([*stages[:-1], [route]], pods_from=stages) == {"a.test": 80}
+    assert get_label(route, SERVICE_LABEL) == "web"
+    assert "Ingress" not in {item["kind"] for stage in others for item in stage}
+
+
 def test_failures_displace_no_working_release_or_its_image(namespace):
     history = History(namespace)
     for version in range(20):

@@ -147,9 +147,9 @@ def read_port_names(objects: Iterable[Document]) -> dict[str, dict[int, str]]:
 
 
 def build_site_services(namespace: str, service: Service, ports: SitePorts) -> Iterator[Document]:
-    """Yield a Service for each published port of a service."""
+    """Yield a Service for each named port. That of an earlier release stays, so that a rollback can use it at once."""
     name = service.object_name
-    for port_name in (ports.names[port] for port in ports.published):
+    for port_name in ports.names.values():
         spec = {"selector": build_labels(name), "ports": [{"name": "http", "port": 80, "targetPort": port_name}]}
         yield build_object("Service", namespace, f"{name}-{port_name}", name, spec=spec)
 
