@@ -23,6 +23,8 @@ PRE_STOP_SECONDS = 5
 """A stopping pod serves until no node sends it requests."""
 STOP_FIRST_PRE_STOP_SECONDS = 1
 """Without another pod, the delay only lengthens the outage."""
+MAX_SURGE = 2
+"""Two replicas are replaced in one step. Under a quota, the second new pod may not fit."""
 DOCKER_STOP_GRACE_PERIOD = "10s"
 MAX_HOSTNAME_LENGTH = 63
 POD_DEFAULTS: Document = {
@@ -34,11 +36,15 @@ POD_DEFAULTS: Document = {
 
 @dataclass(frozen=True)
 class Pod:
-    """The pod template of a service, and its Secrets. `stops_first` is whether two versions cannot run together."""
+    """The pod template of a service, and its Secrets.
+
+    `stops_first` is whether two versions cannot run together. Otherwise, `surge` new pods start at a time.
+    """
 
     template: Document
     secrets: Sequence[Document]
     stops_first: bool
+    surge: int
 
 
 @dataclass(frozen=True)
@@ -75,8 +81,9 @@ class PodBuilder:
         grace_period = parse_seconds(service.spec.get("stop_grace_period") or DOCKER_STOP_GRACE_PERIOD)
         spec["terminationGracePeriodSeconds"] = math.ceil(grace_period) + delay
         spec |= self._build_host_fields(service) | self._build_name_fields(service, addresses, stops_first)
+        surge = 1 if self.target.memory_quota_bytes else MAX_SURGE
         metadata = {"labels": build_labels(service.object_name), **ports.to_metadata()}
-        return Pod({"metadata": metadata, "spec": spec}, [*secrets, *file_secrets], stops_first)
+        return Pod({"metadata": metadata, "spec": spec}, [*secrets, *file_secrets], stops_first, surge)
 
     def _build_container(self, service: Service) -> tuple[Document, list[Document]]:
         variables, secrets = process.build_environment(self.namespace, service, self.target.salt, self.findings)

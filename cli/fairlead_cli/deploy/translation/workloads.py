@@ -57,7 +57,7 @@ def build_workload(namespace: str, service: Service, pod: Pod, restart_with: obj
 
 def _build_deployment_spec(service: Service, pod: Pod, template: Document) -> Document:
     has_probe = "readinessProbe" in template["spec"]["containers"][0]
-    rolling = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": "25%"}}
+    rolling = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": pod.surge}}
     return {
         "replicas": service.replicas,
         "selector": {"matchLabels": build_labels(service.object_name)},
