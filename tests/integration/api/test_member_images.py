@@ -636,7 +636,7 @@ def test_commands_add_the_prefix_and_report_deleted_tags(
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
     monkeypatch.setattr(EngineImages, "get_image_id", lambda _, name: local[name].image_id)
-    monkeypatch.setattr(EngineImages, "save", lambda _, name, out: save_image(local[name], out))
+    monkeypatch.setattr(EngineImages, "save", lambda _, name, out, platform: save_image(local[name], out))
     identity = beside.server.authority.issue_user("ci@shop.lab", Role.TENANT_DEVELOPER, clusters=("lab/shop",))
     admin = contexts.find("test", beside.folder)
     member = replace(admin, name="shop", certificate=identity.chain.decode(), key=identity.key.decode())
@@ -692,7 +692,7 @@ def test_push_needs_no_writable_home(
     assert created.code == 0, created.err
     image = build_small_image(b"local")
     monkeypatch.setattr(EngineImages, "get_image_id", lambda *_: image.image_id)
-    monkeypatch.setattr(EngineImages, "save", lambda _, name, out: save_image(image, out))
+    monkeypatch.setattr(EngineImages, "save", lambda _, name, out, platform: save_image(image, out))
     for name in [name for name in os.environ if name.startswith(("FAIRLEAD_", "XDG_"))]:
         monkeypatch.delenv(name)
     (tmp_path / "file").touch()  # Even root cannot create a directory in a file.
