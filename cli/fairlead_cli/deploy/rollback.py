@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
-from fairlead_cli.deploy.changes import get_key
+from fairlead_cli.deploy.changes import ObjectKey, get_key
 from fairlead_cli.deploy.history import History, ProjectRelease, ReleaseState
 from fairlead_cli.deploy.translation.findings import Note
 from fairlead_cli.deploy.translation.inputs import Document
@@ -52,18 +52,35 @@ def draft_rollback(history: History, number: int) -> tuple[ProjectRelease, list[
 def _move_routes_first(stages: Stages, current: ProjectRelease | None) -> Stages:
     """Return the stages with those routes first that change, and that the running pods can already serve.
 
-    The pods of an earlier release do not have the port names of the current routes.
+    The pods of an earlier release do not have the port names of the current routes. All other routes come last.
     """
     running = {get_key(item): item for item in (current.objects if current else ())}
+    wanted = {get_key(item): item for stage in stages for item in stage}
+    routes = [item for item in wanted.values() if item["kind"] == "Ingress"]
+    early = [route for route in routes if _can_switch_now(route, wanted, running)]
+    others = ([item for item in stage if item["kind"] != "Ingress"] for stage in stages)
+    return list(filter(None, (early, *others, [route for route in routes if route not in early])))
 
-    def is_early(item: Document) -> bool:
-        old = running.get(get_key(item))
-        if item["kind"] != "Ingress" or old is None or old["spec"] == item["spec"] or get_annotations(item):
-            return False  # An annotation can stand for a password, which only the earlier pods check.
-        return ("Service", item["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"]) in running
 
-    early = [item for stage in stages for item in stage if is_early(item)]
-    return list(filter(None, (early, *([item for item in stage if item not in early] for stage in stages))))
+def _can_switch_now(
+    route: Document, wanted: Mapping[ObjectKey, Document], running: Mapping[ObjectKey, Document]
+) -> bool:
+    old = running.get(get_key(route))
+    # An annotation can stand for a password, which only the earlier pods check.
+    if old is None or old["spec"] == route["spec"] or get_annotations(route):
+        return False
+    key = ("Deployment", get_label(route, SERVICE_LABEL))
+    if ("Service", _get_backend(route)) not in running or not get_field(running.get(key), "spec", "replicas"):
+        return False
+    is_published = any(
+        _get_backend(item) == _get_backend(route) for item in running.values() if item["kind"] == "Ingress"
+    )
+    new, earlier = (get_pod_template(item[key])["spec"]["containers"][0] for item in (running, wanted))
+    return is_published or all(new.get(field) == earlier.get(field) for field in ("image", "command", "args"))
+
+
+def _get_backend(route: Document) -> str:
+    return str(route["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"])
 
 
 def list_upgraded_stores(previous: ProjectRelease, failed: ProjectRelease, started: Iterable[Document]) -> list[str]:

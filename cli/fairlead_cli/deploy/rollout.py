@@ -27,7 +27,6 @@ from fairlead_cli.deploy.translation.objects import (
     is_one_time_service,
     list_claims,
 )
-from fairlead_cli.deploy.translation.sites import read_port_names
 from fairlead_cli.deploy.waiting import (
     EXITED,
     JOB_RUNNING,
@@ -149,13 +148,12 @@ class Rollout:
         return outcome
 
     def _list_started_services(self) -> Iterator[Document]:
-        """Yield the Deployments that are ready, and the unpublished ones that still start, as a large database may."""
+        """Yield the Deployments that are ready, and those that still start, as a large database may."""
         pods = self._namespace.list_objects("Pod")
         for deployment in self._namespace.list_objects("Deployment"):
             troubles = (read_trouble(pod, time.time()) for pod in select_pods(deployment, pods))
             is_starting = any(not item or (item.phase is PodPhase.NOT_READY and item.probe) for item in troubles)
-            is_published = bool(read_port_names([deployment]))
-            if is_complete(deployment) or (is_starting and not is_published and not _has_restarted(deployment, pods)):
+            if is_complete(deployment) or (is_starting and not _has_restarted(deployment, pods)):
                 yield deployment
 
     def _restore(self, previous: ProjectRelease) -> WorkloadFailure | None:

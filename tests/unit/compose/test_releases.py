@@ -19,6 +19,7 @@ from fairlead_wire.reasons import Reason
 
 DATA = {"volumes": [{"type": "volume", "source": "data", "target": "/data"}]}
 FILE = {"volumes": [{"type": "bind", "source": "/shop/nginx.conf", "target": "/etc/nginx/nginx.conf"}]}
+BUILT = {"build": {"context": "/shop"}}
 ONCE = {"restart": "no"}
 PATHS = {"/shop/nginx.conf": LocalPath(PathKind.FILE, {"": LocalFile(b"")})}
 
@@ -87,8 +88,12 @@ def test_old_route_leads_to_the_new_pods_until_it_is_replaced(hosts, expected):
         ({"web": {}, "api": {"depends_on": {"cache": {"required": True}}}, "cache": {}}, [["cache"], ["api", "web"]]),
         ({"db": DATA, "chown": ONCE | DATA, "web": {}}, [["chown"], ["db", "web"]]),
         ({"proxy": FILE, "migrate": ONCE, "web": {}}, [["migrate"], ["proxy", "web"]]),
+        (
+            {"api": DATA | BUILT, "migrate": ONCE | BUILT, "web": {"depends_on": {"api": {"required": True}}}},
+            [["migrate"], ["api"], ["web"]],
+        ),
     ],
-    ids=["database of a migration", "backend of a site", "prepared volume", "mounted file"],
+    ids=["database of a migration", "backend of a site", "prepared volume", "mounted file", "migrated code"],
 )
 def test_undeclared_dependency_does_not_start_later(services, expected):
     stages = translate(services, {"a.test": "web:80"})[1].stages[1:-1]
@@ -168,6 +173,16 @@ def test_rollback_moves_a_hostname_back_before_it_replaces_the_pods(namespace):
     assert list_routed_ports([*stages[:-1], [route]], pods_from=stages) == {"a.test": 80}
     assert get_label(route, SERVICE_LABEL) == "web"
     assert "Ingress" not in {item["kind"] for stage in others for item in stage}
+
+
+def test_rollback_moves_no_hostname_early_to_a_stopped_service(namespace):
+    history = History(namespace)
+    stages = ()
+    for destination, replicas in (("web:80", 1), ("proxy:80", 0)):
+        images, translation = translate({"web": {"scale": replicas}, "proxy": {}}, {"a.test": destination}, stages)
+        stages = translation.stages
+        record(history, ProjectRelease(0, stages, images, {}, "salt"))
+    assert [item["kind"] for item in draft_rollback(history, 1)[0].stages[-1]] == ["Ingress"]
 
 
 def test_failures_displace_no_working_release_or_its_image(namespace):

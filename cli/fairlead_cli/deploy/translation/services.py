@@ -159,14 +159,21 @@ def _list_needs(services: Sequence[Service], published: Set[str]) -> dict[str, s
 
 def _looks_like_database(service: Service, one_time: Sequence[Service]) -> bool:
     """Return whether a service stores data that the one-time services can need, and needs nothing itself."""
-    volumes = _list_volumes(service)
     if service.kind is not ServiceKind.SERVER or service.spec.get("depends_on"):
         return False
-    if any(volumes & _list_volumes(job) for job in one_time):  # That job prepares the volume.
-        return False
-    shares_code = service.has_own_command and any(job.image.source == service.image.source for job in one_time)
-    is_application = shares_code or (service.spec.get("build") and not service.needed_by)
-    return bool(volumes or service.image.config.get("Volumes")) and not is_application
+    volumes = _list_volumes(service)
+    has_image_volume = bool(service.image.config.get("Volumes"))
+    # A job can prepare a volume. Beside the image's own volume, a shared directory usually has only scripts.
+    data = {source for source in volumes if not (has_image_volume and source.startswith("/"))}
+    is_prepared = any(data & _list_volumes(job) for job in one_time)
+    return (bool(volumes) or has_image_volume) and not is_prepared and not _is_application(service, one_time)
+
+
+def _is_application(service: Service, one_time: Sequence[Service]) -> bool:
+    """Return whether a service runs the project's own code, which needs the migrations."""
+    if build := service.spec.get("build"):
+        return not service.needed_by or any(job.spec.get("build") == build for job in one_time)
+    return service.has_own_command and any(job.image.source == service.image.source for job in one_time)
 
 
 def _list_volumes(service: Service) -> set[str]:
