@@ -27,7 +27,7 @@ from fairlead_wire.kubernetes.object_fields import get_controller, get_field, ge
 POLL_SECONDS = 0.4
 PROGRESS_SECONDS = 15.0
 STUCK_SECONDS = 45.0
-"""An error such as a failed pull or a full quota can end by itself within this time."""
+"""An error such as a failed pull or a full quota can resolve automatically within this time."""
 LOG_LINES = 20
 EXITED = "exited"
 JOB_RUNNING = "job-running"
