@@ -10,8 +10,10 @@ from fairlead_cli.deploy.changes import Action, describe_creation, describe_upda
 from fairlead_cli.deploy.history import KEPT_RELEASES, History, ProjectRelease, ReleaseState
 from fairlead_cli.deploy.rollback import DOWNGRADE, draft_rollback
 from fairlead_cli.deploy.session import Namespace
+from fairlead_cli.deploy.translation.findings import Findings
 from fairlead_cli.deploy.translation.inputs import Image, LocalFile, LocalPath, PathKind, Project, Target
 from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, build_object, get_label, get_name
+from fairlead_cli.deploy.translation.services import Service, ServiceKind, order_services
 from fairlead_cli.deploy.translation.sites import read_port_names
 from fairlead_cli.deploy.translation.translate import translate_project
 from fairlead_wire.errors import Missing, Refused
@@ -98,6 +100,21 @@ def test_old_route_leads_to_the_new_pods_until_it_is_replaced(hosts, expected):
 def test_undeclared_dependency_does_not_start_later(services, expected):
     stages = translate(services, {"a.test": "web:80"})[1].stages[1:-1]
     assert [[get_label(item, SERVICE_LABEL) for item in stage] for stage in stages] == expected
+
+
+@pytest.mark.parametrize(
+    ("target", "fields", "job_image", "first"),
+    [("/sql", {}, "tools", "db"), ("/data", {}, "tools", "job"), ("/sql", BUILT | {"command": ["run"]}, "db", "job")],
+    ids=["shared scripts", "shared data", "shared code"],
+)
+def test_job_precedes_the_service_whose_data_or_code_it_shares(target, fields, job_image, first):
+    mount = {"volumes": [{"type": "bind", "source": "/shop/shared", "target": target}]}
+    image = Image("db", "db", config={"Volumes": {"/data": {}}})
+    services = [
+        Service("db", mount | fields, image, ServiceKind.SERVER, ("proxy",)),
+        Service("job", mount, Image(job_image, job_image), ServiceKind.ONE_TIME, ()),
+    ]
+    assert [service.name for service in order_services(services, set(), Findings())[0]] == [first]
 
 
 @pytest.mark.parametrize(

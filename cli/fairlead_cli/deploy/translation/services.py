@@ -162,18 +162,29 @@ def _looks_like_database(service: Service, one_time: Sequence[Service]) -> bool:
     if service.kind is not ServiceKind.SERVER or service.spec.get("depends_on"):
         return False
     volumes = _list_volumes(service)
-    has_image_volume = bool(service.image.config.get("Volumes"))
-    # A job can prepare a volume. Beside the image's own volume, a shared directory usually has only scripts.
-    data = {source for source in volumes if not (has_image_volume and source.startswith("/"))}
-    is_prepared = any(data & _list_volumes(job) for job in one_time)
-    return (bool(volumes) or has_image_volume) and not is_prepared and not _is_application(service, one_time)
+    data_paths = [f"{path.rstrip('/')}/" for path in get_map(service.image.config, "Volumes")]
+    # A job can prepare a volume. A mounted directory outside the image's own volumes usually has only scripts.
+    scripts = {
+        item["source"]
+        for item in get_list(service.spec, "volumes")
+        if item["type"] == "bind" and data_paths and not _overlaps(item["target"], data_paths)
+    }
+    is_prepared = any((volumes - scripts) & _list_volumes(job) for job in one_time)
+    return bool(volumes or data_paths) and not is_prepared and not _is_application(service, one_time)
+
+
+def _overlaps(target: str, directories: Sequence[str]) -> bool:
+    """Return whether a mount is inside or above one of these directories, which end with a slash."""
+    path = f"{target.rstrip('/')}/"
+    return any(path.startswith(directory) or directory.startswith(path) for directory in directories)
 
 
 def _is_application(service: Service, one_time: Sequence[Service]) -> bool:
     """Return whether a service runs the project's own code, which needs the migrations."""
+    shares_image = any(job.image.source == service.image.source for job in one_time)
     if build := service.spec.get("build"):
-        return not service.needed_by or any(job.spec.get("build") == build for job in one_time)
-    return service.has_own_command and any(job.image.source == service.image.source for job in one_time)
+        return shares_image or not service.needed_by or any(job.spec.get("build") == build for job in one_time)
+    return shares_image and service.has_own_command
 
 
 def _list_volumes(service: Service) -> set[str]:
