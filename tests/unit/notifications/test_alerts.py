@@ -49,6 +49,14 @@ async def test_a_lost_server_and_its_consequences_cause_one_message_and_one_reso
     assert (fleet.state.alerts, fleet.notifier._timers.running) == ((), {})
 
 
+async def test_a_short_exclusion_causes_one_message_with_its_cause(fleet):
+    network = build_concern("pod-connectivity-failed", "network", "web-2")
+    exclusion = build_concern("node-excluded", "network", "web-2")
+    assert await fleet.run(40, network) + await fleet.run(50, network, exclusion) == ["Failure"]
+    assert all(concern.code in fleet.messages[0].body for concern in (network, exclusion))
+    assert await fleet.run(HOUR) == ["Resolved"]
+
+
 @pytest.mark.parametrize("later", [OTHER_SERVER, SITE, WORKLOAD, QUORUM, build_concern("etcd-full", "etcd")])
 @pytest.mark.parametrize("earlier", [SERVER, ADDON, BLOG, build_concern("workload-not-ready", "preview/worker")])
 async def test_an_open_failure_hides_no_other(fleet, earlier, later):

@@ -218,7 +218,8 @@ CHECKS = (
     _error("admission-blocked", HealthFacts, pod_startup.check_admission, _OUTAGE),
     _error("scheduling-blocked", HealthFacts, pod_startup.check_scheduling, _OUTAGE),
     _error("node-condition", MemberFacts, pod_startup.check_node_conditions, _OUTAGE),
-    _error("node-excluded", MemberFacts, pod_startup.check_exclusion, _OUTAGE),
+    # The agent has already waited before it deleted the node's pods.
+    _error("node-excluded", MemberFacts, pod_startup.check_exclusion, _OUTAGE, delay=30),
     _error("cni-configuration-invalid", MemberFacts, cni.check_cni_config, _OUTAGE),
     _error("pod-firewall-failed", MemberFacts, host_network.check_pod_firewall, _OUTAGE),
     _error("pod-network-damaged", MemberFacts, host_network.check_repairs, _OUTAGE),
