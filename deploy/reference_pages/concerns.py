@@ -47,6 +47,7 @@ def render_concern_reference() -> str:
 
 
 def _format_row(check: StatusCheck) -> tuple[str, str, str, str]:
-    delay = f"{check.delay / 3_600:g}h" if check.delay >= 3_600 else f"{check.delay / 60:g}m"
+    size, unit = next(item for item in ((3_600, "h"), (60, "m"), (1, "s")) if check.delay % item[0] == 0)
+    delay = f"{check.delay / size:g}{unit}"
     purpose = escape_text((check.find.__doc__ or "").splitlines()[0])
     return f"`{check.code}`", _SCOPES[check.scope], delay, purpose

@@ -6,13 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from fairlead_agent.pod_network.exclusion.reconciler import HOLD_SECONDS
 from fairlead_controller.model.operation import Operation, OperationKind, OperationState
 from fairlead_controller.plan.status.blockers import ExplainScope, find_blocking_concerns
 from fairlead_controller.plan.status.cordons import find_cordoned
 from fairlead_testing.planner.concerns import list_concerns
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.protocol import conditions
+from fairlead_wire.protocol.assignment import Observation, Subject
 from fairlead_wire.protocol.conditions import ADMISSION, CORDONED_NODES, DISK_PRESSURE, FOREIGN_CNI, TAINTS
+from fairlead_wire.protocol.task import TaskState
 
 SUCCEEDED_APPLY = Operation("op", "lab", OperationKind.APPLY, 1, OperationState.SUCCEEDED)
 REJECTION = "validatingwebhookconfiguration/guard: failed calling webhook {0}"
@@ -53,6 +56,21 @@ def test_a_node_condition_is_a_concern_while_it_applies(name: str, subject: str)
     assert "lab-2" in concern.cure
     report_condition(world, 2, name, "")
     assert collect_concerns(world) == []
+
+
+def test_an_exclusion_is_urgent_only_while_the_network_is_broken() -> None:
+    def get_min_delay() -> float:
+        concerns = list_concerns(world.snapshot(), SUCCEEDED_APPLY)
+        return next(concern.min_delay for concern in concerns if concern.code == "node-excluded")
+
+    world = make_world()
+    report_condition(world, 2, conditions.NODE_EXCLUDED)
+    assert get_min_delay() > 2 * HOLD_SECONDS
+    for check in world.assignments["id-lab-2"].questions:
+        world.record_observation(
+            "id-lab-2", Observation(Subject.QUESTION, check.name, check.digest, TaskState.UNHEALTHY)
+        )
+    assert get_min_delay() == 0
 
 
 def test_outdated_conditions_are_not_reported() -> None:

@@ -12,12 +12,12 @@ from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.pools import list_workload_members
 from fairlead_controller.plan.catalog import APISERVER, KUBELET
 from fairlead_controller.plan.formatting import join_names
-from fairlead_controller.plan.observations import get_active_condition
+from fairlead_controller.plan.observations import get_active_condition, get_check_status
 from fairlead_controller.plan.status.cni import CNI, check_cni_config, check_cni_present, check_sandboxes
 from fairlead_controller.plan.status.cordons import find_cordoned, is_component_healthy
 from fairlead_controller.plan.status.facts import HealthFacts, MemberFacts
 from fairlead_wire.protocol import conditions
-from fairlead_wire.protocol.assignment import Assignment, Subject
+from fairlead_wire.protocol.assignment import CONNECTIVITY_CHECK_PORT, Assignment, Subject
 from fairlead_wire.protocol.task import TaskState
 
 PRESSURE = "pressure"
@@ -25,6 +25,8 @@ NETWORK = "network"
 ADMISSION = "admission"
 SCHEDULING = "scheduling"
 SUBJECTS = (PRESSURE, NETWORK, CNI, ADMISSION, SCHEDULING)
+READMISSION_SECONDS = 120.0
+"""The time for a node without failed checks to end its exclusion. An etcd restore can bring back an old exclusion."""
 
 _NODE_CONDITIONS: Mapping[str, tuple[str, str, str]] = {
     conditions.DISK_PRESSURE: (
@@ -111,6 +113,8 @@ def check_exclusion(facts: MemberFacts) -> Iterator[Concern]:
     """Report a node that gets no pods and no traffic, because its pods cannot reach other nodes."""
     node = facts.name
     if observation := get_active_condition(facts.observed, conditions.NODE_EXCLUDED):
+        checks = (check for check in facts.assignment.questions if check.port == CONNECTIVITY_CHECK_PORT)
+        is_broken = any(get_check_status(facts.observed, check).state is TaskState.UNHEALTHY for check in checks)
         yield Concern(
             (node,),
             NETWORK,
@@ -120,6 +124,7 @@ def check_exclusion(facts: MemberFacts) -> Iterator[Concern]:
             f"Run `fairlead node check {node}`, and repair its network. The node returns automatically within a "
             "minute.",
             observation.observed_ms / 1000,
+            min_delay=0.0 if is_broken else READMISSION_SECONDS,
         )
 
 
