@@ -48,10 +48,11 @@ class Namespace:
 
 
 @contextmanager
-def create_namespace():
-    """Create a namespace whose loopback interface is up, and delete it afterward."""
+def create_namespace(pid=""):
+    """Create a namespace whose loopback interface is up, or name that of a process. Delete the name afterward."""
     namespace = Namespace(f"fairlead-{secrets.token_hex(4)}")
-    subprocess.run(("ip", "netns", "add", namespace.name), check=True, timeout=TIMEOUT_SECONDS)
+    arguments = ("attach", namespace.name, pid) if pid else ("add", namespace.name)
+    subprocess.run(("ip", "netns", *arguments), check=True, timeout=TIMEOUT_SECONDS)
     try:
         namespace.run("ip", "link", "set", "lo", "up")
         yield namespace

@@ -58,7 +58,7 @@ class Edition(IntEnum):
     Traefik serves request metrics, and tenants' pods reach only its ports 80 and 443. Cluster DNS accepts underscores
     for the hyphens in a Service's name. A tenant's default memory limit is at least the container's request.
     The ingress serves a health URL on its host ports, and agents withdraw a node that cannot serve visitors.
-    Local volumes are copied to another node by default.
+    Local volumes are copied to another node by default. api-proxy moves its clients away from an overloaded API server.
     """
 
 
@@ -118,6 +118,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
     Edition.ETCD_MEMBERSHIP: {
         "etcd": "saves its Raft state more often on Kubernetes 1.36, where two restarts could otherwise revert a "
         "recent change of members",
+    },
+    Edition.VERSION_0_6: {
+        "api-proxy": "moves its connections away from an overloaded API server, which could otherwise make healthy "
+        "nodes NotReady",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""

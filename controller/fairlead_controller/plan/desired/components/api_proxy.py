@@ -29,6 +29,7 @@ from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import Input, OnChange, Probe, ProbeKind, TaskSpec
 
 CONFIG_PATH = f"{paths.get_config_dir(API_PROXY)}/haproxy.cfg"
+SCRIPT_PATH = f"{paths.get_config_dir(API_PROXY)}/close-unready.lua"
 START_TIMEOUT_SECONDS = 30
 
 # `maxconn`: by default HAProxy sizes its tables from the open file limit, which Docker may set to a billion.
@@ -39,7 +40,7 @@ global
     log stdout format raw local0 notice
     maxconn 4000
     hard-stop-after 30m
-
+{script}
 defaults
     mode tcp
     log global
@@ -71,6 +72,26 @@ _ETCD_FAILOVER = " tcp-ut 2s"  # works only on a `server` line, not on `default-
 # connections. The total is about 2.5 s for unacknowledged data, and 3 s after a keepalive. The first failed connection
 # marks the server down for all other clients, so a shorter connect timeout would drop healthy servers on slow links.
 _APISERVER_FAILOVER = " tcp-ut 1200ms observe layer4 error-limit 1 on-error mark-down"
+# An overloaded server keeps its connections open, but responds too late. A kubelet has only one connection, so its
+# healthy node would become NotReady. The script closes the connections to a server that has been down for about 3 s, if
+# another server is ready. By then, no connection to that server is still being established.
+_SCRIPT = FileSpec.from_content(
+    SCRIPT_PATH,
+    """\
+core.register_task(function()
+    local backend = core.backends.apiservers
+    while true do
+        core.sleep(1)
+        for _, server in pairs(backend.servers) do
+            local stats = server:get_stats()
+            if stats.status:find("^DOWN") and stats.lastchg >= 3 and backend:get_stats().act > 0 then
+                server:shut_sess()
+            end
+        end
+    end
+end)
+""",
+)
 _CHECKED_BACKEND = """\
     default_backend apiservers
 
@@ -120,16 +141,17 @@ def build(node: NodeContext) -> ComponentSpec:
     if stamp := compute_stamp(node.cluster.pki, API_PROXY):
         # HAProxy reads its CA file only on a reload, which a change of its configuration triggers.
         configuration = FileSpec.from_content(CONFIG_PATH, configuration.content + f"# CA versions: {stamp}\n".encode())
+    reloaded = (configuration, _SCRIPT) if node.edition >= Edition.VERSION_0_6 else (configuration,)
     task = TaskSpec(
         API_PROXY,
         node.get_image(API_PROXY),
         entrypoint=("/usr/sbin/haproxy",),
         args=("-W", "-db", "-f", CONFIG_PATH),
         mounts=mount_read_only(paths.get_config_dir(API_PROXY), paths.CA_DIRECTORY),
-        inputs=(Input(configuration.path, OnChange.SIGNAL, signal="HUP"), *reread_on_change(ca)),
+        inputs=(*(Input(file.path, OnChange.SIGNAL, signal="HUP") for file in reloaded), *reread_on_change(ca)),
         probe=Probe(ProbeKind.TCP, ports.LOCALHOST, ports.API_PROXY, start_timeout_ms=START_TIMEOUT_SECONDS * 1000),
     )
-    return ComponentSpec(task, (configuration, *ca))
+    return ComponentSpec(task, (*reloaded, *ca))
 
 
 @lru_cache(maxsize=1024)
@@ -142,7 +164,8 @@ def _build_haproxy_config(members: tuple[ControlPlaneNode, ...], edition: Editio
     lines = {member.name: f"    server {member.name} {member.address}:{ports.APISERVER}" for member in members}
     servers = "\n".join(lines.values())
     verified = [f"{line} verifyhost {name}" for name, line in lines.items()]
-    head = _TEMPLATE.format(host=ports.LOCALHOST, port=ports.API_PROXY)
+    script = f"    lua-load {SCRIPT_PATH}\n" if edition >= Edition.VERSION_0_6 and len(members) > 1 else ""
+    head = _TEMPLATE.format(script=script, host=ports.LOCALHOST, port=ports.API_PROXY)
     if edition < Edition.ORDINARY_SERVERS:
         return FileSpec.from_content(
             CONFIG_PATH, head + _render_checked_backend(verified, marked_down=" on-marked-down shutdown-sessions")
