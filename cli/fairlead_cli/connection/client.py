@@ -82,9 +82,19 @@ async def connect(context: Context) -> AsyncIterator[Client]:
 
     Raises Invalid if the context contains invalid PEM data.
     """
+    asyncio.get_running_loop().set_exception_handler(_report_loop_error)
     async with Client(context, await dial(context)) as client, renewing(client, request_id.get_current):
         client.on_wait = print_err
         yield client
+
+
+def _report_loop_error(loop: asyncio.AbstractEventLoop, details: dict[str, Any]) -> None:
+    """Log an error of the event loop, unless gRPC has a late result for an earlier loop, which nothing awaits."""
+    is_late_result = (
+        isinstance(details.get("exception"), RuntimeError) and "PollerCompletionQueue" in details["message"]
+    )
+    if not is_late_result:
+        loop.default_exception_handler(details)
 
 
 def run_with_client(context_name: str, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
