@@ -132,12 +132,25 @@ def test_clients_leave_a_server_that_stays_unready(proxy):
     assert ask_name(proxy.connect()) in ("lab-1", "lab-3")
 
 
-def test_clients_stay_while_no_server_is_ready(proxy):
+def fail_all_checks(proxy):
     for server in proxy.servers.values():
         server.is_ready = False
-    checks = 20  # two per second
+    checks = 12  # two per second
     eventually(lambda: all(item.failed_checks > checks for item in proxy.servers.values()), "checks fail", WAIT_SECONDS)
+
+
+def test_clients_stay_while_no_server_is_ready(proxy):
+    fail_all_checks(proxy)
     assert [ask_name(proxy.connections[name]) for name in proxy.servers] == list(proxy.servers)
+
+
+def test_clients_that_connected_during_an_outage_also_leave_an_unready_server(proxy):
+    fail_all_checks(proxy)
+    proxy.connections.clear()
+    eventually(proxy.add_connection, "each server has a new connection", WAIT_SECONDS)
+    proxy.servers["lab-1"].is_ready = True
+    eventually(lambda: not ask_name(proxy.connections["lab-2"]), "the connection is closed", WAIT_SECONDS)
+    assert ask_name(proxy.connections["lab-1"]) == "lab-1"
 
 
 def test_new_connections_to_a_lost_server_go_to_another(proxy):

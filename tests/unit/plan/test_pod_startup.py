@@ -58,7 +58,8 @@ def test_a_node_condition_is_a_concern_while_it_applies(name: str, subject: str)
     assert collect_concerns(world) == []
 
 
-def test_an_exclusion_is_urgent_only_while_the_network_is_broken() -> None:
+@pytest.mark.parametrize("state", [TaskState.UNHEALTHY, TaskState.PENDING])
+def test_an_exclusion_is_urgent_unless_the_node_reaches_others(state: TaskState) -> None:
     def get_min_delay() -> float:
         concerns = list_concerns(world.snapshot(), SUCCEEDED_APPLY)
         return next(concern.min_delay for concern in concerns if concern.code == "node-excluded")
@@ -67,9 +68,7 @@ def test_an_exclusion_is_urgent_only_while_the_network_is_broken() -> None:
     report_condition(world, 2, conditions.NODE_EXCLUDED)
     assert get_min_delay() > 2 * HOLD_SECONDS
     for check in world.assignments["id-lab-2"].questions:
-        world.record_observation(
-            "id-lab-2", Observation(Subject.QUESTION, check.name, check.digest, TaskState.UNHEALTHY)
-        )
+        world.record_observation("id-lab-2", Observation(Subject.QUESTION, check.name, check.digest, state))
     assert get_min_delay() == 0
 
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from fairlead_controller.model.cluster_state import ClusterPhase
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.move import Move, MoveAction
 from fairlead_controller.model.node import NodeRecovery
 from fairlead_controller.plan.catalog import REMOVAL_ORDER, REPLACEMENT_ORDER
@@ -99,6 +100,15 @@ def test_a_restart_of_the_only_etcd_and_apiserver_is_shown_as_an_outage() -> Non
     world = build_converged_world()
     world.apply(components=CHANGED_COMPONENTS)
     assert [move.component for move in world.plan() if move.outage] == ["etcd", "kube-apiserver"]
+
+
+def test_a_restart_of_api_proxy_is_an_outage_only_on_the_only_control_plane_node() -> None:
+    cluster = replace(build_cluster(workers={"match": {}}), edition=Edition.ETCD_MEMBERSHIP)
+    world = World((build_node(1), build_node(2)), cluster)
+    world.run()
+    world.apply(workers={"match": {}})
+    outages = {move.node_id: move.outage for move in world.plan() if move.component == "api-proxy"}
+    assert outages == {"id-lab-1": True, "id-lab-2": False}
 
 
 def test_failed_replacement_stops_rollout_until_corrected() -> None:

@@ -25,7 +25,8 @@ def restart_causes_outage(component: str, control_planes: int) -> bool:
     """Return whether restarting a component on one of `control_planes` nodes interrupts the Kubernetes API."""
     if component == catalog.ETCD:
         return control_planes < MIN_HA_MEMBERS
-    return component == catalog.APISERVER and control_planes == 1
+    # The API server reaches etcd through api-proxy.
+    return component in (catalog.APISERVER, catalog.API_PROXY) and control_planes == 1
 
 
 def get_member_ids(state: ClusterState) -> frozenset[str]:

@@ -131,7 +131,7 @@ def _build_replace_moves(node_diff: NodeDiff, control_planes: int) -> Iterator[M
             task.component,
             old.hash,
             task.hash,
-            outage=quorum.restart_causes_outage(task.component, control_planes),
+            outage=node_diff.is_control_plane and quorum.restart_causes_outage(task.component, control_planes),
         )
 
 

@@ -26,7 +26,7 @@ ADMISSION = "admission"
 SCHEDULING = "scheduling"
 SUBJECTS = (PRESSURE, NETWORK, CNI, ADMISSION, SCHEDULING)
 READMISSION_SECONDS = 120.0
-"""The time for a node without failed checks to end its exclusion. An etcd restore can bring back an old exclusion."""
+"""The time for a node that reaches other nodes to end its exclusion. An etcd restore can bring back an old one."""
 
 _NODE_CONDITIONS: Mapping[str, tuple[str, str, str]] = {
     conditions.DISK_PRESSURE: (
@@ -114,7 +114,7 @@ def check_exclusion(facts: MemberFacts) -> Iterator[Concern]:
     node = facts.name
     if observation := get_active_condition(facts.observed, conditions.NODE_EXCLUDED):
         checks = (check for check in facts.assignment.questions if check.port == CONNECTIVITY_CHECK_PORT)
-        is_broken = any(get_check_status(facts.observed, check).state is TaskState.UNHEALTHY for check in checks)
+        reaches_peer = any(get_check_status(facts.observed, check).state is TaskState.HEALTHY for check in checks)
         yield Concern(
             (node,),
             NETWORK,
@@ -124,7 +124,7 @@ def check_exclusion(facts: MemberFacts) -> Iterator[Concern]:
             f"Run `fairlead node check {node}`, and repair its network. The node returns automatically within a "
             "minute.",
             observation.observed_ms / 1000,
-            min_delay=0.0 if is_broken else READMISSION_SECONDS,
+            min_delay=READMISSION_SECONDS if reaches_peer else 0.0,
         )
 
 

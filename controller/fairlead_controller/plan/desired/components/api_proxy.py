@@ -21,6 +21,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     ComponentSpec,
     build_ca_files,
     mount_read_only,
+    replace_on_change,
     reread_on_change,
 )
 from fairlead_controller.plan.desired.context import ControlPlaneNode, NodeContext
@@ -29,7 +30,6 @@ from fairlead_wire.protocol.assignment import FileSpec
 from fairlead_wire.protocol.task import Input, OnChange, Probe, ProbeKind, TaskSpec
 
 CONFIG_PATH = f"{paths.get_config_dir(API_PROXY)}/haproxy.cfg"
-SCRIPT_PATH = f"{paths.get_config_dir(API_PROXY)}/close-unready.lua"
 START_TIMEOUT_SECONDS = 30
 
 # `maxconn`: by default HAProxy sizes its tables from the open file limit, which Docker may set to a billion.
@@ -40,7 +40,7 @@ global
     log stdout format raw local0 notice
     maxconn 4000
     hard-stop-after 30m
-{script}
+
 defaults
     mode tcp
     log global
@@ -73,24 +73,30 @@ _ETCD_FAILOVER = " tcp-ut 2s"  # works only on a `server` line, not on `default-
 # marks the server down for all other clients, so a shorter connect timeout would drop healthy servers on slow links.
 _APISERVER_FAILOVER = " tcp-ut 1200ms observe layer4 error-limit 1 on-error mark-down"
 # An overloaded server keeps its connections open, but responds too late. A kubelet has only one connection, so its
-# healthy node would become NotReady. The script closes the connections to a server that has been down for about 3 s, if
-# another server is ready. By then, no connection to that server is still being established.
+# healthy node would become NotReady. The script closes the connections to a server that has been down for 3 rounds
+# while another was ready. By then, no connection to that server is still being established.
 _SCRIPT = FileSpec.from_content(
-    SCRIPT_PATH,
+    f"{paths.get_config_dir(API_PROXY)}/close-unready.lua",
     """\
 core.register_task(function()
-    local backend = core.backends.apiservers
-    while true do
+    local checked, rounds = core.backends.apiservers, {}
+    while checked do
         core.sleep(1)
-        for _, server in pairs(backend.servers) do
-            local stats = server:get_stats()
-            if stats.status:find("^DOWN") and stats.lastchg >= 3 and backend:get_stats().act > 0 then
+        for name, server in pairs(checked.servers) do
+            local is_avoided = server:get_stats().status:find("^DOWN") and checked:get_stats().act > 0
+            rounds[name] = is_avoided and (rounds[name] or 0) + 1 or 0
+            if rounds[name] >= 3 then
                 server:shut_sess()
+                core.backends.unready.servers[name]:shut_sess()
             end
         end
     end
 end)
 """,
+)
+# All nodes reload haproxy.cfg at once. A separate file changes with the container, in waves and with a rollback.
+_SCRIPT_LOADER = FileSpec.from_content(
+    f"{paths.get_config_dir(API_PROXY)}/close-unready.cfg", f"global\n    lua-load {_SCRIPT.path}\n"
 )
 _CHECKED_BACKEND = """\
     default_backend apiservers
@@ -141,17 +147,21 @@ def build(node: NodeContext) -> ComponentSpec:
     if stamp := compute_stamp(node.cluster.pki, API_PROXY):
         # HAProxy reads its CA file only on a reload, which a change of its configuration triggers.
         configuration = FileSpec.from_content(CONFIG_PATH, configuration.content + f"# CA versions: {stamp}\n".encode())
-    reloaded = (configuration, _SCRIPT) if node.edition >= Edition.VERSION_0_6 else (configuration,)
+    script_files = (_SCRIPT, _SCRIPT_LOADER) if node.edition >= Edition.VERSION_0_6 else ()
     task = TaskSpec(
         API_PROXY,
         node.get_image(API_PROXY),
         entrypoint=("/usr/sbin/haproxy",),
-        args=("-W", "-db", "-f", CONFIG_PATH),
+        args=("-W", "-db", "-f", CONFIG_PATH, *(("-f", _SCRIPT_LOADER.path) if script_files else ())),
         mounts=mount_read_only(paths.get_config_dir(API_PROXY), paths.CA_DIRECTORY),
-        inputs=(*(Input(file.path, OnChange.SIGNAL, signal="HUP") for file in reloaded), *reread_on_change(ca)),
+        inputs=(
+            Input(configuration.path, OnChange.SIGNAL, signal="HUP"),
+            *reread_on_change(ca),
+            *map(replace_on_change, script_files),
+        ),
         probe=Probe(ProbeKind.TCP, ports.LOCALHOST, ports.API_PROXY, start_timeout_ms=START_TIMEOUT_SECONDS * 1000),
     )
-    return ComponentSpec(task, (*reloaded, *ca))
+    return ComponentSpec(task, (configuration, *ca, *script_files))
 
 
 @lru_cache(maxsize=1024)
@@ -164,8 +174,7 @@ def _build_haproxy_config(members: tuple[ControlPlaneNode, ...], edition: Editio
     lines = {member.name: f"    server {member.name} {member.address}:{ports.APISERVER}" for member in members}
     servers = "\n".join(lines.values())
     verified = [f"{line} verifyhost {name}" for name, line in lines.items()]
-    script = f"    lua-load {SCRIPT_PATH}\n" if edition >= Edition.VERSION_0_6 and len(members) > 1 else ""
-    head = _TEMPLATE.format(script=script, host=ports.LOCALHOST, port=ports.API_PROXY)
+    head = _TEMPLATE.format(host=ports.LOCALHOST, port=ports.API_PROXY)
     if edition < Edition.ORDINARY_SERVERS:
         return FileSpec.from_content(
             CONFIG_PATH, head + _render_checked_backend(verified, marked_down=" on-marked-down shutdown-sessions")
