@@ -135,7 +135,8 @@ def _has_source_address(view: View, check: Question) -> bool:
 def _update_status(previous: CheckStatus | None, check: Question, result: ProbeResult, now: Moment) -> CheckStatus:
     """Return the status of a connectivity check after one more result.
 
-    The check is healthy after one success, and unhealthy after three consecutive failures.
+    The check is healthy after one success, and unhealthy after three consecutive failures. On an overloaded server,
+    each result takes many attempts. A healthy check therefore also becomes unhealthy after failing for three intervals.
     """
     if previous is None or previous.digest != check.digest:
         previous = CheckStatus(check.digest, now.monotonic)
@@ -144,13 +145,16 @@ def _update_status(previous: CheckStatus | None, check: Question, result: ProbeR
     misses = previous.misses + 1
     repeats = previous.repeats + 1 if result.message == previous.latest_reason else 1
     is_starting = previous.state is TaskState.STARTING and now.monotonic - previous.started_at < _STARTUP_GRACE_SECONDS
+    failing_since = previous.failing_since or now.wall
+    is_lasting = now.wall - failing_since >= FAILURE_THRESHOLD * CHECK_INTERVAL_SECONDS
+    has_failed = misses >= FAILURE_THRESHOLD or (is_lasting and previous.state is TaskState.HEALTHY)
     # If two reasons alternate, keep reporting the first. A message that changes all the time is only noise.
     keeps_reason = previous.misses > 0 and repeats < FAILURE_THRESHOLD
     return replace(
         previous,
-        state=TaskState.UNHEALTHY if misses >= FAILURE_THRESHOLD and not is_starting else previous.state,
+        state=TaskState.UNHEALTHY if has_failed and not is_starting else previous.state,
         misses=misses,
-        failing_since=previous.failing_since or now.wall,
+        failing_since=failing_since,
         reason=previous.reason if keeps_reason else result.message,
         latest_reason=result.message,
         repeats=repeats,

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
 from fairlead_agent.machine.connectivity import CHECK_INTERVAL_SECONDS
 from fairlead_agent.machine.instructions import JoinPodNetwork
+from fairlead_agent.pod_network.probes import TIMEOUT_SECONDS
 from fairlead_testing.agent.harness import AgentHarness, run_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.virtual_time import run_virtual
 from fairlead_wire.protocol.assignment import Observation, Question, QuestionKind, Removal, RemovalKind, Subject
+from fairlead_wire.protocol.slowness import extend_timeout
 from fairlead_wire.protocol.task import TaskState
 
 POD_ADDRESS = "10.42.0.254"
@@ -70,6 +73,26 @@ def test_three_failures_are_reported_once_with_time_of_first() -> None:
             )
             agent.asker.silent.clear()
             assert (await wait_for_state(agent, TaskState.HEALTHY, seconds=CHECK_INTERVAL_SECONDS + 0.1)).message == ""
+
+    run_virtual(main())
+
+
+def test_two_failures_suffice_if_an_overload_extends_each_check() -> None:
+    async def main() -> None:
+        async with run_agent("kube-proxy:1") as agent:
+            await agent.assign(build_assignment(PROXY, SERVICE_CHECK))
+            await wait_for_state(agent, TaskState.HEALTHY)
+            run_checks = agent.asker.run_checks
+
+            async def run_checks_slowly(checks):
+                await asyncio.sleep(extend_timeout(TIMEOUT_SECONDS))
+                return await run_checks(checks)
+
+            agent.asker.run_checks = run_checks_slowly
+            agent.asker.silent[SERVICE_CHECK.name] = NO_RESPONSE
+            agent.asker.rounds.clear()
+            await wait_for_state(agent, TaskState.UNHEALTHY, seconds=120)
+            assert len(agent.asker.rounds) == 2
 
     run_virtual(main())
 
