@@ -10,6 +10,7 @@ import pytest
 from fairlead_agent.machine.connectivity import CHECK_INTERVAL_SECONDS
 from fairlead_agent.machine.instructions import JoinPodNetwork
 from fairlead_agent.pod_network.probes import TIMEOUT_SECONDS
+from fairlead_agent.timeouts import extend_timeouts_while
 from fairlead_testing.agent.harness import AgentHarness, run_agent
 from fairlead_testing.agent.tasks import build_assignment, build_service
 from fairlead_testing.virtual_time import run_virtual
@@ -94,7 +95,8 @@ def test_two_failures_suffice_if_an_overload_extends_each_check() -> None:
             await wait_for_state(agent, TaskState.UNHEALTHY, seconds=120)
             assert len(agent.asker.rounds) == 2
 
-    run_virtual(main())
+    with extend_timeouts_while(lambda: True):
+        run_virtual(main())
 
 
 def test_single_failed_check_is_not_reported() -> None:
