@@ -145,8 +145,8 @@ def _update_status(previous: CheckStatus | None, check: Question, result: ProbeR
     misses = previous.misses + 1
     repeats = previous.repeats + 1 if result.message == previous.latest_reason else 1
     is_starting = previous.state is TaskState.STARTING and now.monotonic - previous.started_at < _STARTUP_GRACE_SECONDS
-    failing_since = previous.failing_since or now.wall
-    is_lasting = now.wall - failing_since >= FAILURE_THRESHOLD * CHECK_INTERVAL_SECONDS
+    first_miss_at = previous.first_miss_at if previous.misses else now.monotonic
+    is_lasting = now.monotonic - first_miss_at >= FAILURE_THRESHOLD * CHECK_INTERVAL_SECONDS
     has_failed = misses >= FAILURE_THRESHOLD or (is_lasting and previous.state is TaskState.HEALTHY)
     # If two reasons alternate, keep reporting the first. A message that changes all the time is only noise.
     keeps_reason = previous.misses > 0 and repeats < FAILURE_THRESHOLD
@@ -154,7 +154,8 @@ def _update_status(previous: CheckStatus | None, check: Question, result: ProbeR
         previous,
         state=TaskState.UNHEALTHY if has_failed and not is_starting else previous.state,
         misses=misses,
-        failing_since=failing_since,
+        failing_since=previous.failing_since or now.wall,
+        first_miss_at=first_miss_at,
         reason=previous.reason if keeps_reason else result.message,
         latest_reason=result.message,
         repeats=repeats,

@@ -268,6 +268,7 @@ class CheckStatus:
     - `started_at`: the monotonic time of the first run.
     - `detail`: the message of the last success.
     - `misses`, `failing_since`: the number of consecutive failures and the Unix time of the first.
+    - `first_miss_at`: the monotonic time of the first failure.
     - `reason`: the failure reason that is reported.
     - `latest_reason`, `repeats`: the most recent failure reason and how often it has occurred in a row.
     """
@@ -278,6 +279,7 @@ class CheckStatus:
     detail: str = ""
     misses: int = 0
     failing_since: float = 0.0
+    first_miss_at: float = 0.0
     reason: str = ""
     latest_reason: str = ""
     repeats: int = 0

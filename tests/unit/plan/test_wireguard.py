@@ -19,6 +19,7 @@ from fairlead_testing.planner.preflight import build_case
 from fairlead_testing.planner.restore_world import build_restore_world
 from fairlead_testing.planner.world import World, build_cluster, build_fleet, build_node, build_spec
 from fairlead_wire.protocol.cni import CONFLIST, FLANNEL_CONFIG, TUNNEL_GUARD_TABLE, WIREGUARD_DIRECTORY, WIREGUARD_KEY
+from fairlead_wire.protocol.conditions import NODE_EXCLUDED, observe_condition
 from fairlead_wire.protocol.facts import Capability
 
 ENCRYPTED = {"encryption": "wireguard"}
@@ -108,6 +109,15 @@ def test_neither_apply_nor_restore_claims_a_node_with_an_old_agent(capabilities)
     state = build_restore_world().snapshot()
     state = replace(state, cluster=replace(state.cluster, spec=cluster.spec), fleet=fleet)
     assert bool(claim_new_members(state)) is (capabilities == CURRENT)
+
+
+def test_an_exclusion_is_urgent_although_ipv6_works():
+    world = build_world(DUAL_STACK, 2)
+    world.silent = {"lab-2": {"node/lab-1"}}
+    world.settle_all()
+    world.record_observation("id-lab-2", observe_condition(NODE_EXCLUDED, "it applies"))
+    concerns = list_concerns(world.snapshot(), Operation("op", "lab", OperationKind.APPLY, 1, OperationState.SUCCEEDED))
+    assert [concern.min_delay for concern in concerns if concern.code == "node-excluded"] == [0]
 
 
 @pytest.mark.parametrize("check", ["node/lab-2", "node-ipv6/lab-2"])

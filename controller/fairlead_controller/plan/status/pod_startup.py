@@ -113,7 +113,8 @@ def check_exclusion(facts: MemberFacts) -> Iterator[Concern]:
     """Report a node that gets no pods and no traffic, because its pods cannot reach other nodes."""
     node = facts.name
     if observation := get_active_condition(facts.observed, conditions.NODE_EXCLUDED):
-        checks = (check for check in facts.assignment.questions if check.port == CONNECTIVITY_CHECK_PORT)
+        ipv4_checks = (check for check in facts.assignment.questions if ":" not in check.host)  # as in the exclusion
+        checks = (check for check in ipv4_checks if check.port == CONNECTIVITY_CHECK_PORT)
         reaches_peer = any(get_check_status(facts.observed, check).state is TaskState.HEALTHY for check in checks)
         yield Concern(
             (node,),
