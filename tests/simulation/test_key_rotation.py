@@ -136,7 +136,7 @@ def test_undo_in_the_middle_of_a_phase_allows_another_rotation(
             await scenario.fleet.advance_time(1.0)
             await scenario.resume()
         await scenario.wait_for_phase(phase)
-        await scenario.fleet.advance_time(1.0)
+        await scenario.fleet.advance_time(0.5 if phase == "switch" else 1.0)  # The switch can end within a second.
         await scenario.undo_rotation()
         await scenario.finish()
         await scenario.assert_only_active_keys()
