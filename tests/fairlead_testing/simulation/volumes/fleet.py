@@ -122,7 +122,9 @@ class VolumeFleet(MixedFleet):
         if "nodeName" in pod["spec"]:
             self._run_pod(pod)
         elif all(volumes) and len({*map(get_volume_node, volumes)}) == 1:
-            pod["spec"]["nodeName"] = get_volume_node(volumes[0]) or self.nodes[0].name
+            name = get_volume_node(volumes[0]) or self.nodes[0].name
+            if not any(node.name == name and self.is_lost(node) for node in self.nodes):  # or the pod stays Pending
+                pod["spec"]["nodeName"] = name
         self._objects_by_write[self.model.write_count] = json.dumps(self.kubernetes.objects)
 
     def _create_pod(self) -> Any:
