@@ -58,6 +58,23 @@ def test_lost_claims_return_together_and_one_alone_warns(simulate):
     simulate(test)
 
 
+@pytest.mark.parametrize(("resource", "is_log_read_only"), [("statefulsets", False), ("deployments", True)])
+def test_claims_without_a_pod_or_a_backup_are_grouped_by_their_workload(simulate, resource, is_log_read_only):
+    async def test(user):
+        await user.finish_volume()
+        planner = await user.open_planner()
+        [pod] = await planner.access.list_objects(PODS, "default")
+        pod["spec"]["containers"][0]["volumeMounts"][1]["readOnly"] = is_log_read_only
+        workload = {"metadata": {"namespace": "default", "name": "app"}, "spec": {"replicas": 0, "template": pod}}
+        access = replace(planner.access, listings={(PODS, "default"): [], (resource, "default"): [workload]})
+        planner = replace(planner, access=access, inventory=replace(planner.inventory, repositories=()))
+        assert [item.claim for item in await planner.plan_move(CLAIM, "lab-1")] == [CLAIM, LOG_CLAIM]
+        [backups] = await planner.plan_backups([CLAIM])
+        assert [item.claim for item in backups] == ([CLAIM] if is_log_read_only else [CLAIM, LOG_CLAIM])
+
+    simulate(test)
+
+
 def test_freeze_that_a_liveness_probe_forbids_is_not_attempted(simulate, monkeypatch):
     async def test(user):
         await user.finish_volume()

@@ -31,6 +31,7 @@ from fairlead_controller.volumes.catalog import get_repository_path
 from fairlead_controller.volumes.cluster_access import ClusterAccess, get_claim_path
 from fairlead_controller.volumes.confirmation import find_previous, list_unconfirmed
 from fairlead_controller.volumes.damage import choose_repository
+from fairlead_controller.volumes.expected_pods import APPLICATION_RESOURCES, list_application_pods
 from fairlead_controller.volumes.objects import build_claim, convert_to_local, derive_volume, parse_pod_claims
 from fairlead_controller.volumes.phases import check_pods_return
 from fairlead_controller.volumes.placement import VolumePlacer
@@ -81,9 +82,21 @@ class VolumePlanner:
         if key not in self._groups:
             volumes = tuple(item for item in self.inventory.volumes if item.namespace == volume.namespace)
             pods = list(parse_pod_claims(await self.access.list_objects("pods", volume.namespace), *key))
+            pods += await self._list_stopped_applications(volumes, pods, *key)
             stopped = volume_groups.recall_stopped_pods(replace(self.inventory, volumes=volumes), pods)
             self._groups[key] = volume_groups.group_volumes(volumes, [*pods, *stopped])
         return self._groups[key][volume.claim]
+
+    async def _list_stopped_applications(
+        self, volumes: Sequence[Volume], pods: Sequence[set[str]], namespace: str, writable_only: bool
+    ) -> list[set[str]]:
+        """Return the unused claims of each pod that a StatefulSet or a Deployment would create."""
+        unused = {volume.claim for volume in volumes}.difference(*pods)
+        if len(unused) < 2:
+            return []
+        objects = {resource: await self.access.list_objects(resource, namespace) for resource in APPLICATION_RESOURCES}
+        templates = ({"spec": pod.spec} for pod in list_application_pods(objects, unused))
+        return [claims & unused for claims in parse_pod_claims(templates, namespace, writable_only)]
 
     async def plan_backups(self, claims: Sequence[str]) -> list[Group]:
         """Return the operations that back up and verify volumes, with their partners unless those are excluded."""

@@ -17,6 +17,8 @@ from fairlead_controller.model.backups.volumes import (
     VolumePhase,
     VolumeRepository,
 )
+from fairlead_controller.volumes.expected_pods import list_application_pods
+from fairlead_controller.volumes.objects import parse_pod_claims
 from fairlead_controller.volumes.placement import VolumePlacer
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.reasons import Reason
@@ -274,3 +276,15 @@ async def test_many_claims_are_spread_with_one_listing_and_repeat_their_preview(
     assert set(cluster.calls.values()) == {1}
     cluster.space["c"] -= 500
     assert await cluster.place() == preview
+
+
+def test_absent_replica_writes_to_the_claims_of_its_ordinal():
+    containers = [
+        {"name": "db", "volumeMounts": [{"name": "data"}, {"name": "log"}, {"name": "seed", "readOnly": True}]}
+    ]
+    templates = [{"metadata": {"name": name}} for name in ("data", "log", "seed")]
+    spec = {"replicas": 0, "template": {"spec": {"containers": containers}}, "volumeClaimTemplates": templates}
+    objects = {"statefulsets": [{"metadata": {"name": "db", "namespace": "shop"}, "spec": spec}], "deployments": []}
+    pods = ({"spec": pod.spec} for pod in list_application_pods(objects, ["shop/data-db-1"]))
+    expected = [{f"shop/data-db-{ordinal}", f"shop/log-db-{ordinal}"} for ordinal in (0, 1)]
+    assert list(parse_pod_claims(pods, "shop", writable_only=True)) == expected

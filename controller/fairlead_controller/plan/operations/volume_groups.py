@@ -47,7 +47,7 @@ def group_volumes(volumes: Sequence[Volume], pods: Iterable[Collection[str]]) ->
 
 
 def recall_stopped_pods(inventory: VolumeInventory, pods: Iterable[Collection[str]]) -> set[frozenset[str]]:
-    """Return the groups that the newest backups show for unused claims. A StatefulSet can be scaled to zero."""
+    """Return the groups that the newest backups show for unused claims. Their workload may be deleted."""
     in_use = set[str]().union(*pods)
     groups = set()
     for volume in (volume for volume in inventory.volumes if volume.claim not in in_use):
