@@ -114,6 +114,20 @@ def test_single_failed_check_is_not_reported() -> None:
     run_virtual(main())
 
 
+def test_clock_step_does_not_shorten_a_series_of_failed_checks() -> None:
+    async def main() -> None:
+        async with run_agent("kube-proxy:1") as agent:
+            await agent.assign(build_assignment(PROXY, SERVICE_CHECK))
+            await wait_for_state(agent, TaskState.HEALTHY)
+            agent.asker.silent[SERVICE_CHECK.name] = NO_RESPONSE
+            await agent.advance_time(CHECK_INTERVAL_SECONDS)
+            agent.ahead += 3600
+            await agent.advance_time(CHECK_INTERVAL_SECONDS)
+            assert get_check_observation(agent).state is TaskState.HEALTHY
+
+    run_virtual(main())
+
+
 def test_check_that_never_passed_is_starting_and_runs_more_often() -> None:
     async def main() -> None:
         async with run_agent("kube-proxy:1") as agent:
