@@ -59,6 +59,7 @@ class Edition(IntEnum):
     for the hyphens in a Service's name. A tenant's default memory limit is at least the container's request.
     The ingress serves a health URL on its host ports, and agents withdraw a node that cannot serve visitors.
     Local volumes are copied to another node by default. api-proxy moves its clients away from an overloaded API server.
+    The storage add-ons stay ready while an API server is slow.
     """
 
 

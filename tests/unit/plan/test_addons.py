@@ -104,6 +104,17 @@ def test_addon_deployments_have_preferred_anti_affinity():
         assert weights.pop(name) > sum(weights.values())
 
 
+@pytest.mark.parametrize(("edition", "path"), [(Edition.ETCD_MEMBERSHIP, "/ready"), (Edition.VERSION_0_6, "/health")])
+def test_provisioner_needs_a_fast_api_server_only_at_its_start(edition, path):
+    world = World((build_node(1),), replace(build_cluster(addons=ALL_ADDONS), born_with_addons=True, edition=edition))
+    world.run()
+    deployments = [item for name, item in get_objects(world).items() if name.startswith("deployment/")]
+    pods = [item["spec"]["template"]["spec"] for item in deployments if "spec" in item]
+    provisioners = [pod["containers"][0] for pod in pods if "local-path-provisioner" in pod["containers"][0]["image"]]
+    paths = [[item[probe]["httpGet"]["path"] for probe in ("startupProbe", "readinessProbe")] for item in provisioners]
+    assert paths == [["/ready", path]] * 2
+
+
 @pytest.mark.parametrize("edition", Edition)
 def test_memory_tuning_applies_only_from_its_edition(edition):
     world = World((build_node(1),), replace(build_cluster(addons=ALL_ADDONS), born_with_addons=True, edition=edition))

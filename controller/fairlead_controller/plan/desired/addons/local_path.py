@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan import paths
 from fairlead_controller.plan.desired.addons.workload import Workload, build_http_probes, build_namespace
 from fairlead_controller.plan.desired.context import ClusterContext
@@ -93,6 +94,9 @@ def build_provisioner_objects(
         "volumeMounts": [{"name": "settings", "mountPath": "/etc/config"}],
         **build_http_probes(8080, "/ready", "/health"),
     }
+    if cluster.cluster.edition >= Edition.VERSION_0_6:
+        # /ready queries the API. The provisioner still works with a slow API server, so only its start needs that test.
+        container |= {"readinessProbe": build_http_probes(8080, "/health", "/health")["readinessProbe"]}
     pod = {"volumes": [{"name": "settings", "configMap": {"name": settings}}]}
     provisioner = Workload(namespace, name, cluster.get_addon_image(PROVISIONER), container, pod)
     yield build_namespace(namespace, "privileged")
