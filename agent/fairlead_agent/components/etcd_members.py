@@ -46,11 +46,11 @@ class EtcdMembershipClient:
         """Take the next step toward the requested membership change, and report the resulting members."""
         change = decode_change(spec)
         try:
-            members = await self._list_members()
+            members = await self.list_members()
             if step := choose_next_call(members, change):
                 call, content = step
                 await self._call_api(call, content)
-                members = await self._list_members()
+                members = await self.list_members()
         except HostFailure as failure:
             return ApplyResult(False, True, f"{failure} (will retry)")
         blocker = describe_pending_change(members, change)
@@ -69,9 +69,10 @@ class EtcdMembershipClient:
         if status.get("leader") != own_id:
             return
         try:
-            voter_ids = [str(int(member.id, 16)) for member in await self._list_members() if member.is_voter]
+            voter_ids = [str(int(member.id, 16)) for member in await self.list_members() if member.is_voter]
             if successor := next((voter_id for voter_id in voter_ids if voter_id != own_id), None):
                 await self._call_api("transfer-leadership", {"targetID": successor}, MAINTENANCE_API_PATH)
+                _log.info("transferred the leadership of etcd to another member")
         except HostFailure as failure:
             _log.warning("etcd remains the leader: %s", failure)
 
@@ -79,7 +80,8 @@ class EtcdMembershipClient:
         """Stop the HTTP client's thread and close its connections."""
         self._calls.close()
 
-    async def _list_members(self) -> tuple[Member, ...]:
+    async def list_members(self) -> tuple[Member, ...]:
+        """Return the current members. Raises `HostFailure`, for example without quorum."""
         response = await self._call_api("list", {"linearizable": True})
         return tuple(parse_member(entry) for entry in response.get("members", ()))
 

@@ -12,6 +12,7 @@ from functools import partial
 
 from fairlead_agent.components.replica_spreading import spread_replicas_forever
 from fairlead_agent.components.shutdown_pods import delete_shutdown_pods_forever
+from fairlead_agent.components.slow_leader import relieve_slow_leader_forever
 from fairlead_agent.config import AgentSettings
 from fairlead_agent.host import memory_trim
 from fairlead_agent.host.forwarding import ForwardingReconciler
@@ -79,6 +80,7 @@ def list_background_tasks(agent: Agent) -> dict[str, Work]:
         "pod registry credential sync": maintenance.pod_logins.run,
         "component file cleanup": maintenance.file_cleaner.run,
         "etcd maintenance": maintenance.etcd.run,
+        "slow etcd leader check": partial(relieve_slow_leader_forever, agent.shared.clients.members),
         "node condition monitor": maintenance.conditions.run,
         "etcd membership check": maintenance.former_member.run,
         "snapshot sandbox cleanup": subsystems.verifier.remove_leftovers_forever,
