@@ -75,6 +75,20 @@ def test_claims_without_a_pod_or_a_backup_are_grouped_by_their_workload(simulate
     simulate(test)
 
 
+def test_stopped_workload_with_one_claim_does_not_split_the_group_of_the_backups(simulate):
+    async def test(user):
+        await back_up(user)
+        planner = await user.open_planner()
+        [pod] = await planner.access.list_objects(PODS, "default")
+        pod["spec"]["volumes"].pop()
+        workload = {"metadata": {"namespace": "default", "name": "tool"}, "spec": {"replicas": 0, "template": pod}}
+        access = replace(planner.access, listings={(PODS, "default"): [], ("deployments", "default"): [workload]})
+        [backups] = await replace(planner, access=access).plan_backups([CLAIM])
+        assert [item.claim for item in backups] == [CLAIM, LOG_CLAIM]
+
+    simulate(test)
+
+
 def test_freeze_that_a_liveness_probe_forbids_is_not_attempted(simulate, monkeypatch):
     async def test(user):
         await user.finish_volume()

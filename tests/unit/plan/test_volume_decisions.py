@@ -33,6 +33,11 @@ def test_shared_volume_joins_only_claims_with_the_same_pods(pods, expected):
     assert {"".join(item.claim for item in group) for group in group_volumes(volumes, pods).values()} == expected
 
 
+def test_shared_volumes_stay_together_if_one_list_of_pods_joins_them():
+    volumes = [replace(VOLUME, claim=claim, node="") for claim in "ab"]
+    assert group_volumes(volumes, ["ab"], ["ab", "a"])["a"] == tuple(volumes)
+
+
 def test_stopped_pod_keeps_its_group():
     record = VolumeRepository("path", VOLUME, (replace(BACKUP, partners=("b", "c")),))
     assert recall_stopped_pods(VolumeInventory((VOLUME,), (record,)), [{"c"}]) == {frozenset("ab")}

@@ -21,13 +21,22 @@ from fairlead_controller.model.backups.volumes import (
 REPEAT_SECONDS = 120.0
 
 
-def group_volumes(volumes: Sequence[Volume], pods: Iterable[Collection[str]]) -> dict[str, tuple[Volume, ...]]:
-    """Return the group of each claim. `pods` has the claims of each pod.
+def group_volumes(volumes: Sequence[Volume], *pod_lists: Iterable[Collection[str]]) -> dict[str, tuple[Volume, ...]]:
+    """Return the group of each claim. Each list has the claims of some pods, and may join claims but not split them."""
+    by_claim = {volume.claim: volume for volume in volumes}
+    groups = {claim: frozenset({claim}) for claim in by_claim}
+    for link in (link for pods in pod_lists for link in _list_links(by_claim, pods)):
+        merged = frozenset[str]().union(*(groups[claim] for claim in link))
+        groups |= dict.fromkeys(merged, merged)
+    return {claim: tuple(by_claim[member] for member in sorted(group)) for claim, group in groups.items()}
+
+
+def _list_links(by_claim: Mapping[str, Volume], pods: Iterable[Collection[str]]) -> list[list[str]]:
+    """Return the claims that belong together because of their pods.
 
     A shared volume joins only claims with exactly the same pods. Otherwise, one directory that many applications mount
     would tie all their volumes together.
     """
-    by_claim = {volume.claim: volume for volume in volumes}
     links: list[list[str]] = []
     users = defaultdict[str, set[int]](set)
     for number, claims in enumerate(pods):
@@ -38,12 +47,7 @@ def group_volumes(volumes: Sequence[Volume], pods: Iterable[Collection[str]]) ->
     with_same_users = defaultdict(list)
     for claim, numbers in users.items():
         with_same_users[frozenset(numbers)].append(claim)
-
-    groups = {claim: frozenset({claim}) for claim in by_claim}
-    for link in (*links, *with_same_users.values()):
-        merged = frozenset[str]().union(*(groups[claim] for claim in link))
-        groups |= dict.fromkeys(merged, merged)
-    return {claim: tuple(by_claim[member] for member in sorted(group)) for claim, group in groups.items()}
+    return [*links, *with_same_users.values()]
 
 
 def recall_stopped_pods(inventory: VolumeInventory, pods: Iterable[Collection[str]]) -> set[frozenset[str]]:
