@@ -22,6 +22,8 @@ from fairlead_wire.protocol.etcd_members import Member, MembershipChange, decode
 MEMBER_API_PATH = "/v3/cluster/member"
 MAINTENANCE_API_PATH = "/v3/maintenance"
 THREADS = 1
+TRANSFER_TIMEOUT_SECONDS = 3.0
+"""etcd abandons a transfer to a failed member after an election timeout, but leaves the request open."""
 _log = logging.getLogger(__name__)
 
 
@@ -41,6 +43,8 @@ class EtcdMembershipClient:
     ) -> None:
         endpoint = Endpoint(host, port, ca=ca, certificate=certificate)
         self._calls = HttpCalls(endpoint, paths, "etcd-members", THREADS)
+        self._transfers = HttpCalls(endpoint, paths, "etcd-leader", THREADS, TRANSFER_TIMEOUT_SECONDS)
+        self._failed_transfers = 0
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
         """Take the next step toward the requested membership change, and report the resulting members."""
@@ -59,36 +63,42 @@ class EtcdMembershipClient:
     async def transfer_leadership(self) -> None:
         """If this node's member is the leader, let another voter lead. A failure is only logged.
 
-        The loss of the leader stalls all writes until the next election, and drops those in progress.
+        The loss of the leader stalls all writes until the next election, and drops those in progress. The successor is
+        the next voter, so that repeated transfers reach every member. After a failure, it is the one after that.
         """
         try:
             status = await self._call_api("status", {}, MAINTENANCE_API_PATH)
         except HostFailure:
             return  # a worker, or a member that is down
-        own_id = status["header"]["member_id"]
-        if status.get("leader") != own_id:
+        own_id = int(status["header"]["member_id"])
+        if int(status.get("leader", 0)) != own_id:
             return
         try:
-            voter_ids = [str(int(member.id, 16)) for member in await self.list_members() if member.is_voter]
-            if successor := next((voter_id for voter_id in voter_ids if voter_id != own_id), None):
-                await self._call_api("transfer-leadership", {"targetID": successor}, MAINTENANCE_API_PATH)
+            voter_ids = {int(member.id, 16) for member in await self.list_members() if member.is_voter}
+            if successors := sorted(voter_ids - {own_id}, key=lambda voter_id: (voter_id < own_id, voter_id)):
+                target = {"targetID": str(successors[self._failed_transfers % len(successors)])}
+                await self._call_api("transfer-leadership", target, MAINTENANCE_API_PATH, self._transfers)
                 _log.info("transferred the leadership of etcd to another member")
         except HostFailure as failure:
+            self._failed_transfers += 1
             _log.warning("etcd remains the leader: %s", failure)
 
     def close(self) -> None:
-        """Stop the HTTP client's thread and close its connections."""
+        """Stop the HTTP clients' threads and close their connections."""
         self._calls.close()
+        self._transfers.close()
 
     async def list_members(self) -> tuple[Member, ...]:
         """Return the current members. Raises `HostFailure`, for example without quorum."""
         response = await self._call_api("list", {"linearizable": True})
         return tuple(parse_member(entry) for entry in response.get("members", ()))
 
-    async def _call_api(self, call: str, content: dict[str, Any], path: str = MEMBER_API_PATH) -> dict[str, Any]:
+    async def _call_api(
+        self, call: str, content: dict[str, Any], path: str = MEMBER_API_PATH, calls: HttpCalls | None = None
+    ) -> dict[str, Any]:
         """Call a method of etcd's API and return the response. Raises `HostFailure` with etcd's message."""
         body = json.dumps(content).encode()
-        status, text = await self._calls.request("POST", f"{path}/{call}", body, "application/json")
+        status, text = await (calls or self._calls).request("POST", f"{path}/{call}", body, "application/json")
         if status == 200:
             response: dict[str, Any] = json.loads(text)
             return response

@@ -1,7 +1,7 @@
 """Moves the leadership of etcd away from an overloaded server.
 
-Every request to etcd needs the leader, so a slow one delays the API servers of all nodes. Its heartbeats still arrive in
-time, and etcd therefore elects no other.
+Every request to etcd needs the leader, so a slow one delays the API servers of all nodes. Its heartbeats still arrive
+in time, and etcd therefore elects no other.
 """
 
 from __future__ import annotations
