@@ -82,9 +82,9 @@ class VolumePlanner:
         if key not in self._groups:
             volumes = tuple(item for item in self.inventory.volumes if item.namespace == volume.namespace)
             pods = list(parse_pod_claims(await self.access.list_objects("pods", volume.namespace), *key))
-            expected = await self._list_stopped_applications(volumes, pods, *key)
+            templates = await self._list_stopped_applications(volumes, pods, *key)
             stopped = volume_groups.recall_stopped_pods(replace(self.inventory, volumes=volumes), pods)
-            self._groups[key] = volume_groups.group_volumes(volumes, [*pods, *stopped], expected)
+            self._groups[key] = volume_groups.group_volumes(volumes, [*pods, *stopped], templates)
         return self._groups[key][volume.claim]
 
     async def _list_stopped_applications(

@@ -33,9 +33,12 @@ def test_shared_volume_joins_only_claims_with_the_same_pods(pods, expected):
     assert {"".join(item.claim for item in group) for group in group_volumes(volumes, pods).values()} == expected
 
 
-def test_shared_volumes_stay_together_if_one_list_of_pods_joins_them():
-    volumes = [replace(VOLUME, claim=claim, node="") for claim in "ab"]
-    assert group_volumes(volumes, ["ab"], ["ab", "a"])["a"] == tuple(volumes)
+@pytest.mark.parametrize(
+    ("pods", "templates", "expected"), [(["ST"], ["ST", "S"], "ST"), (["aS"], ["bS"], "Sa"), ([], ["aS"], "Sa")]
+)
+def test_templates_neither_split_shared_volumes_nor_join_applications(pods, templates, expected):
+    volumes = [replace(VOLUME, claim=claim, node="" if claim.isupper() else "one") for claim in "abST"]
+    assert "".join(item.claim for item in group_volumes(volumes, pods, templates)["S"]) == expected
 
 
 def test_stopped_pod_keeps_its_group():

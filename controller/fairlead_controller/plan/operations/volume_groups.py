@@ -21,11 +21,13 @@ from fairlead_controller.model.backups.volumes import (
 REPEAT_SECONDS = 120.0
 
 
-def group_volumes(volumes: Sequence[Volume], *pod_lists: Iterable[Collection[str]]) -> dict[str, tuple[Volume, ...]]:
-    """Return the group of each claim. Each list has the claims of some pods, and may join claims but not split them."""
+def group_volumes(
+    volumes: Sequence[Volume], pods: Sequence[Collection[str]], templates: Iterable[Collection[str]] = ()
+) -> dict[str, tuple[Volume, ...]]:
+    """Return the group of each claim. `pods` has the claims of each pod. `templates` can only enlarge their groups."""
     by_claim = {volume.claim: volume for volume in volumes}
     groups = {claim: frozenset({claim}) for claim in by_claim}
-    for link in (link for pods in pod_lists for link in _list_links(by_claim, pods)):
+    for link in (*_list_links(by_claim, pods), *_list_links(by_claim, (*pods, *templates))):
         merged = frozenset[str]().union(*(groups[claim] for claim in link))
         groups |= dict.fromkeys(merged, merged)
     return {claim: tuple(by_claim[member] for member in sorted(group)) for claim, group in groups.items()}
