@@ -44,7 +44,6 @@ class EtcdMembershipClient:
         endpoint = Endpoint(host, port, ca=ca, certificate=certificate)
         self._calls = HttpCalls(endpoint, paths, "etcd-members", THREADS)
         self._transfers = HttpCalls(endpoint, paths, "etcd-leader", THREADS, TRANSFER_TIMEOUT_SECONDS)
-        self._failed_transfers = 0
 
     async def apply(self, spec: ObjectSpec) -> ApplyResult:
         """Take the next step toward the requested membership change, and report the resulting members."""
@@ -63,8 +62,8 @@ class EtcdMembershipClient:
     async def transfer_leadership(self) -> None:
         """If this node's member is the leader, let another voter lead. A failure is only logged.
 
-        The loss of the leader stalls all writes until the next election, and drops those in progress. The successor is
-        the next voter, so that repeated transfers reach every member. After a failure, it is the one after that.
+        The loss of the leader stalls all writes until the next election, and drops those in progress.
+        The voters are tried in ID order, starting after this member, so that repeated transfers reach each of them.
         """
         try:
             status = await self._call_api("status", {}, MAINTENANCE_API_PATH)
@@ -75,13 +74,19 @@ class EtcdMembershipClient:
             return
         try:
             voter_ids = {int(member.id, 16) for member in await self.list_members() if member.is_voter}
-            if successors := sorted(voter_ids - {own_id}, key=lambda voter_id: (voter_id < own_id, voter_id)):
-                target = {"targetID": str(successors[self._failed_transfers % len(successors)])}
-                await self._call_api("transfer-leadership", target, MAINTENANCE_API_PATH, self._transfers)
-                _log.info("transferred the leadership of etcd to another member")
         except HostFailure as failure:
-            self._failed_transfers += 1
             _log.warning("etcd remains the leader: %s", failure)
+            return
+        for target in sorted(voter_ids - {own_id}, key=lambda voter_id: (voter_id < own_id, voter_id)):
+            try:
+                await self._call_api(
+                    "transfer-leadership", {"targetID": str(target)}, MAINTENANCE_API_PATH, self._transfers
+                )
+            except HostFailure as failure:
+                _log.warning("etcd member %x did not become the leader: %s", target, failure)
+            else:
+                _log.info("transferred the leadership of etcd to member %x", target)
+                return
 
     def close(self) -> None:
         """Stop the HTTP clients' threads and close their connections."""

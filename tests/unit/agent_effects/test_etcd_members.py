@@ -111,7 +111,7 @@ async def test_only_a_leader_transfers_leadership_to_another_voter(monkeypatch, 
 
 
 @pytest.mark.parametrize(
-    ("leader", "status", "targets"), [("31", 200, "53 53 53"), ("53", 200, "64 64 64"), ("53", 500, "64 31 64")]
+    ("leader", "status", "targets"), [("31", 200, "53 53"), ("53", 200, "64 64"), ("53", 500, "64 31 64 31")]
 )
 async def test_leadership_passes_around_the_voters_and_skips_a_failed_one(monkeypatch, leader, status, targets) -> None:
     members = [{"ID": id_, "name": id_} for id_ in ("31", "53", "64")]
@@ -123,7 +123,7 @@ async def test_leadership_passes_around_the_voters_and_skips_a_failed_one(monkey
     calls = Mock(request=AsyncMock(side_effect=lambda _method, path, *_: responses[path]))
     monkeypatch.setattr("fairlead_agent.components.etcd_members.HttpCalls", lambda *_: calls)
     client = EtcdMembershipClient("client.crt", "ca.crt")
-    for _ in range(3):
+    for _ in range(2):
         await client.transfer_leadership()
     bodies = [json.loads(call.args[2]) for call in calls.request.call_args_list]
     assert [body["targetID"] for body in bodies if "targetID" in body] == targets.split()
