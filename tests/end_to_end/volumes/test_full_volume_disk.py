@@ -42,11 +42,13 @@ def list_containers(lab):
 def fill_disk(lab, disk):
     free = f"$(df --output=avail --block-size=1 {VOLUMES_DIRECTORY} | tail -n 1)"
     remaining = EVICTION_THRESHOLD_BYTES + HEADROOM_BYTES if disk.has_kubelet else 4 * MIB
-    # fallocate fails if a concurrent write has used the space.
+    # XFS refuses to allocate nearly all free space at once. fallocate also fails if a concurrent write has used it.
     script = f"""touch {FILLER}
-        until size=$(({free} - {remaining})); [ $size -le 0 ]; do
-            fallocate --offset $(stat -c %s {FILLER}) --length $size {FILLER} || true
-        done"""
+        for _ in $(seq 200); do
+            size=$(({free} - {remaining})); [ $size -gt 0 ] || exit 0
+            fallocate --offset $(stat -c %s {FILLER}) --length $(((size + 1) / 2)) {FILLER} || true
+        done
+        exit 1"""
     lab.shell(disk.node, script)
     if not disk.has_kubelet:
         lab.shell(disk.node, f"! dd if=/dev/zero bs=4k >>{FILLER}")
