@@ -111,22 +111,22 @@ async def test_only_a_leader_transfers_leadership_to_another_voter(monkeypatch, 
 
 
 @pytest.mark.parametrize(
-    ("leader", "status", "targets"), [("31", 200, "53 53"), ("53", 200, "64 64"), ("53", 500, "64 31 64 31")]
+    ("leader", "failed", "targets"),
+    [("31", "", "53"), ("75", "", "31"), ("53", "64", "64 75"), ("53", "31 64 75", "64 75 31")],
 )
-async def test_leadership_passes_around_the_voters_and_skips_a_failed_one(monkeypatch, leader, status, targets) -> None:
-    members = [{"ID": id_, "name": id_} for id_ in ("31", "53", "64")]
-    responses = {
-        f"{MAINTENANCE_API_PATH}/status": (200, json.dumps({"header": {"member_id": leader}, "leader": leader})),
-        f"{MEMBER_API_PATH}/list": (200, json.dumps({"members": members})),
-        f"{MAINTENANCE_API_PATH}/transfer-leadership": (status, "{}"),
-    }
-    calls = Mock(request=AsyncMock(side_effect=lambda _method, path, *_: responses[path]))
-    monkeypatch.setattr("fairlead_agent.components.etcd_members.HttpCalls", lambda *_: calls)
-    client = EtcdMembershipClient("client.crt", "ca.crt")
-    for _ in range(2):
-        await client.transfer_leadership()
-    bodies = [json.loads(call.args[2]) for call in calls.request.call_args_list]
-    assert [body["targetID"] for body in bodies if "targetID" in body] == targets.split()
+async def test_leadership_passes_around_the_voters_and_skips_a_failed_one(monkeypatch, leader, failed, targets) -> None:
+    members = [{"ID": id_, "name": id_} for id_ in ("31", "53", "64", "75")]
+    tried = []
+
+    async def respond(_method, _path, body, _content_type):
+        if target := json.loads(body).get("targetID"):
+            tried.append(target)
+        content = {"header": {"member_id": leader}, "leader": leader, "members": members}
+        return 500 if target in failed.split() else 200, json.dumps(content)
+
+    monkeypatch.setattr("fairlead_agent.components.etcd_members.HttpCalls", lambda *_: Mock(request=respond))
+    await EtcdMembershipClient("client.crt", "ca.crt").transfer_leadership()
+    assert tried == targets.split()
 
 
 def test_member_report_is_independent_of_order() -> None:

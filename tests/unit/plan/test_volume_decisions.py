@@ -34,7 +34,14 @@ def test_shared_volume_joins_only_claims_with_the_same_pods(pods, expected):
 
 
 @pytest.mark.parametrize(
-    ("pods", "templates", "expected"), [(["ST"], ["ST", "S"], "ST"), (["aS"], ["bS"], "Sa"), ([], ["aS"], "Sa")]
+    ("pods", "templates", "expected"),
+    [
+        (["ST"], ["ST", "S"], "ST"),
+        (["aS"], ["bS"], "Sa"),
+        ([], ["aS"], "Sa"),
+        (["a", "aS"], ["aS"], "Sa"),
+        (["a", "S"], ["aS"], "Sa"),
+    ],
 )
 def test_templates_neither_split_shared_volumes_nor_join_applications(pods, templates, expected):
     volumes = [replace(VOLUME, claim=claim, node="" if claim.isupper() else "one") for claim in "abST"]

@@ -22,12 +22,17 @@ REPEAT_SECONDS = 120.0
 
 
 def group_volumes(
-    volumes: Sequence[Volume], pods: Sequence[Collection[str]], templates: Iterable[Collection[str]] = ()
+    volumes: Sequence[Volume], pods: Sequence[Collection[str]], templates: Sequence[Collection[str]] = ()
 ) -> dict[str, tuple[Volume, ...]]:
-    """Return the group of each claim. `pods` has the claims of each pod. `templates` can only enlarge their groups."""
+    """Return the group of each claim. `pods` has the claims of each pod, running or known from a backup.
+
+    `templates` has the claims of each stopped workload's pod template. It can join groups, but never splits one.
+    """
+    # A backup may name only some of a template's claims. That is the same pod, not another user of a shared volume.
+    others = [claims for claims in pods if claims and not any(map(set(claims).issubset, templates))]
     by_claim = {volume.claim: volume for volume in volumes}
     groups = {claim: frozenset({claim}) for claim in by_claim}
-    for link in (*_list_links(by_claim, pods), *_list_links(by_claim, (*pods, *templates))):
+    for link in (*_list_links(by_claim, pods), *_list_links(by_claim, (*others, *templates))):
         merged = frozenset[str]().union(*(groups[claim] for claim in link))
         groups |= dict.fromkeys(merged, merged)
     return {claim: tuple(by_claim[member] for member in sorted(group)) for claim, group in groups.items()}
