@@ -1,7 +1,7 @@
 #!/bin/sh
 # Install the Debian packages that the test suites need in addition to Docker: firewall, namespace and disk tools, a C compiler
 # for test images and the shifted clock, Chromium for the dashboard, promtool, npm, Knot DNS, HAProxy and the PostgreSQL
-# server. `make test` needs none of them.
+# server. `make test` and `make test-merge` need none of them.
 set -eu
 missing=
 for pair in nft:nftables conntrack:conntrack iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc curl:curl mkfs.ext4:e2fsprogs \

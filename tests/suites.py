@@ -34,6 +34,7 @@ RELEASE_GATE = ("fast", "merge", "privileged", "e2e", "release")
 FAIRLEAD = str(Path(sys.executable).with_name("fairlead"))
 HEARTBEAT_VARIABLE = "FAIRLEAD_TEST_HEARTBEAT"
 HEARTBEAT_FILE = os.environ.get(HEARTBEAT_VARIABLE)
+NO_PACKAGES_VARIABLE = "FAIRLEAD_TEST_PART_WITHOUT_PACKAGES"
 VARYING_VARIABLES = ("PYTEST_ADDOPTS", "FAIRLEAD_SEED", "FAIRLEAD_SCHEDULES", "FAIRLEAD_TEST_DATABASE")
 NO_TESTS_SELECTED = 5  # an exit code of pytest
 TEARDOWN_SECONDS = 120
@@ -238,11 +239,11 @@ def run_part(part: Part, extra_args: Sequence[str] = ()) -> tuple[int | None, st
             record_result(RESULTS, part.name, Result(tested, outcome, round(minutes, 1), finished))
         return minutes
 
+    may_use_packages = part.needs_engine or os.environ.get("FAIRLEAD_TEST_DATABASE") == "postgres"
+    env = {**part.env, **os.environ, NO_PACKAGES_VARIABLE: "" if may_use_packages else part.name}
     record("aborted")
     try:
-        exit_code = run_until_stalled(
-            build_pytest_command(part, extra_args), {**part.env, **os.environ}, stall_minutes * 60
-        )
+        exit_code = run_until_stalled(build_pytest_command(part, extra_args), env, stall_minutes * 60)
     finally:
         if not os.environ.get("FAIRLEAD_KEEP_LABS"):
             remove_labs(part)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import secrets
-import shutil
 import signal
 import subprocess
 import tempfile
@@ -17,6 +16,7 @@ import dns.exception
 import dns.message
 import dns.query
 
+from fairlead_testing.packages import find_packaged_program
 from fairlead_testing.ports import reserve_port
 
 _START_SECONDS = 30
@@ -109,8 +109,7 @@ def run_knot(
 
     `records` maps full names to IP addresses, or to other records such as `CNAME example.test.`.
     """
-    if not (program := shutil.which("knotd")):
-        raise RuntimeError("Knot DNS is not installed. Run deploy/test-packages.sh as root.")
+    program = find_packaged_program("knotd")
     port = port or reserve_port()
     secret = base64.b64encode(secrets.token_bytes(32)).decode()
     directory.mkdir(parents=True, exist_ok=True)

@@ -23,6 +23,7 @@ from typing import Any
 import psycopg
 import pytest
 
+from fairlead_testing.packages import find_packaged_program
 from fairlead_testing.ports import reserve_port
 
 ROLE = "fairlead"
@@ -47,11 +48,8 @@ _database_numbers = itertools.count(1)
 @cache
 def find_binaries() -> Path:
     """Return the directory with the programs of the newest installed PostgreSQL server. Fails if there is none."""
-    debian = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: float(path.parts[-3]))
-    initdb = debian[-1] if debian else shutil.which("initdb")
-    if initdb is None:
-        raise RuntimeError("The PostgreSQL server is not installed. Run deploy/test-packages.sh as root.")
-    return Path(initdb).resolve().parent
+    newest_first = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: -float(path.parent.name))
+    return Path(find_packaged_program("initdb", *newest_first)).resolve().parent
 
 
 class PostgresServer:

@@ -233,6 +233,17 @@ def test_a_suite_runs_every_part_and_may_exceed_its_budget(
     assert (tmp_path / "ran").read_text() == exit_codes
 
 
+@pytest.mark.parametrize("installs_packages", [True, False])
+def test_only_a_part_that_installs_the_packages_finds_their_programs(
+    monkeypatch: pytest.MonkeyPatch, installs_packages: bool
+) -> None:
+    script = "from fairlead_testing.packages import find_packaged_program; find_packaged_program('sh')"
+    monkeypatch.delenv("FAIRLEAD_TEST_DATABASE", raising=False)
+    monkeypatch.setattr(suites, "build_pytest_command", lambda *_: [sys.executable, "-c", script])
+    part = Part("a", "", 1, [], needs_engine=installs_packages, env={"PYTHONPATH": str(TESTS)})
+    assert suites.run_part(part)[0] == (0 if installs_packages else 1)
+
+
 def test_the_runner_stops_a_stalled_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(suites, "TEARDOWN_SECONDS", 0.1)
     assert run_until_stalled(["sleep", "600"], dict(os.environ), 0.1) is None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import signal
 from contextlib import asynccontextmanager, suppress
 
@@ -12,6 +11,7 @@ from axe_playwright_python.async_playwright import Axe
 from playwright.async_api import async_playwright, expect
 
 from fairlead_cli.lab import product_cli
+from fairlead_testing.packages import find_packaged_program
 
 TIMEOUT_SECONDS = 40
 expect.set_options(timeout=TIMEOUT_SECONDS * 1000)
@@ -42,8 +42,7 @@ async def open_dashboard(link, **options):
 
     On exit, checks that there were no script errors, Content Security Policy violations or requests to other sites.
     """
-    program = shutil.which("chromium")
-    assert program, "deploy/test-packages.sh installs Chromium"
+    program = find_packaged_program("chromium")
     site, problems = link.partition("/login")[0], []
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(executable_path=program, args=["--disable-gpu", "--disable-quic"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import socket
 import subprocess
 import tempfile
@@ -12,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fairlead_testing.lab.workloads import eventually
+from fairlead_testing.packages import find_packaged_program
 from fairlead_testing.ports import reserve_port
 
 HEALTH_PATH = "/.well-known/fairlead/health"
@@ -70,8 +70,7 @@ def run_haproxy(
     addresses: Collection[str], spares: Collection[str], log: Path, server_port: int = 80
 ) -> Iterator[HaProxy]:
     """Balance requests over `addresses`. The `spares` can be added later. `log` records each change of health."""
-    if not (program := shutil.which("haproxy")):
-        raise RuntimeError("HAProxy is not installed. Run deploy/test-packages.sh as root.")
+    program = find_packaged_program("haproxy")
     with tempfile.TemporaryDirectory(dir="/tmp") as directory, log.open("a") as output:
         proxy = HaProxy(reserve_port(), Path(directory, "control"))
         lines = [_CONFIG.format(socket=proxy.control_socket, host=HOST, port=proxy.port, path=HEALTH_PATH)]

@@ -45,7 +45,7 @@ from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.visitors import Health
 from fairlead_wire.security.identity import Role
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.external, pytest.mark.data_guard]  # needs Knot DNS
 
 SHOP, NAT, MOVED = "shop.site.test", "nat.site.test", "moved.site.test"
 A1, A2, A3, A4 = (f"192.0.2.{number}" for number in range(11, 15))

@@ -18,6 +18,7 @@ from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.api_server import open_user_channel
 from fairlead_testing.controller.browser import check_usable, open_dashboard, run_web_command
 from fairlead_testing.controller.cluster_client import AdminClient
+from fairlead_testing.packages import find_packaged_program
 from fairlead_wire.security.identity import Role
 
 LEADER = ControllerRecord("1", "ctl-1", "192.0.2.1", "1.0", "0030", "nfs", ControllerRole.LEADER, 2e9, 2e9, 2e9)
@@ -143,7 +144,6 @@ def test_availability_alerts_fire_only_for_the_affected_fleets(tmp_path):
     test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [case]}
     content = {"rule_files": [str(MONITORING / "fairlead-alerts.yaml")], "tests": [test]}
     (path := tmp_path / "test.yaml").write_text(yaml.safe_dump(content))
-    result = subprocess.run(
-        ["promtool", "test", "rules", path], capture_output=True, text=True, timeout=60, check=False
-    )
+    command = [find_packaged_program("promtool"), "test", "rules", path]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert result.returncode == 0, result.stdout + result.stderr

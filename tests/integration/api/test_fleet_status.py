@@ -16,6 +16,7 @@ from fairlead_testing.controller.api_server import add_ready_node, run_responsiv
 from fairlead_testing.controller.cluster_client import CHANGED_SPEC, RUNNING, AdminClient
 from fairlead_testing.controller.fake_agent import report_failed_checks
 from fairlead_testing.docker_cli.scripted_agent import add_offline_node
+from fairlead_testing.packages import find_packaged_program
 from fairlead_testing.planner.snapshot_records import build_snapshot_record
 from fairlead_wire.display.fleet_summary import FleetSummary, get_node_health
 from fairlead_wire.protocol.usage import Disk, Usage
@@ -33,9 +34,8 @@ def troubled(beside, fairlead, spec):
 
 
 def run_promtool(*arguments, text=None):
-    result = subprocess.run(
-        ["promtool", *arguments], input=text, capture_output=True, text=True, timeout=60, check=False
-    )
+    command = [find_packaged_program("promtool"), *arguments]
+    result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=60, check=False)
     assert result.returncode == 0, result.stdout + result.stderr
 
 

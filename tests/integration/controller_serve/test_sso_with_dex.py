@@ -18,6 +18,7 @@ from playwright.async_api import async_playwright, expect
 from fairlead_cli.lab import product_cli
 from fairlead_testing.controller.browser import check_usable, wait_until_live
 from fairlead_testing.controller.process import ControllerProcess
+from fairlead_testing.packages import find_packaged_program
 from fairlead_testing.ports import reserve_port
 from fairlead_testing.sso.dex import EMAIL, GROUP, Dex, run_dex
 from fairlead_testing.sso.scripted_browser import Page, ScriptedBrowser
@@ -119,7 +120,8 @@ async def test_dashboard_signs_in_and_out(fleet):
     fleet.configure("confidential")
     problems = []
     async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-gpu"])
+        program = find_packaged_program("chromium")
+        browser = await playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
         try:
             page = await browser.new_page(ignore_https_errors=True)
             page.on("console", lambda entry: "Content Security Policy" in entry.text and problems.append(entry.text))
