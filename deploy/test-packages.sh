@@ -5,7 +5,7 @@
 set -eu
 missing=
 for pair in nft:nftables conntrack:conntrack iptables:iptables ip:iproute2 nsenter:util-linux gcc:gcc curl:curl mkfs.ext4:e2fsprogs \
-    mkfs.xfs:xfsprogs chromium:chromium ssh:openssh-client npm:npm haproxy:haproxy; do
+    mkfs.xfs:xfsprogs chromium:chromium ssh:openssh-client npm:npm haproxy:haproxy sysctl:procps; do
     command -v "${pair%%:*}" >/dev/null || missing="$missing ${pair##*:}"
 done
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
