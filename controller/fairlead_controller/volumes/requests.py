@@ -84,7 +84,7 @@ class VolumePlanner:
             pods = list(parse_pod_claims(await self.access.list_objects("pods", volume.namespace), *key))
             templates = await self._list_stopped_applications(volumes, pods, *key)
             stopped = volume_groups.recall_stopped_pods(replace(self.inventory, volumes=volumes), pods)
-            self._groups[key] = volume_groups.group_volumes(volumes, [*pods, *stopped], templates)
+            self._groups[key] = volume_groups.group_volumes(volumes, pods, templates, stopped)
         return self._groups[key][volume.claim]
 
     async def _list_stopped_applications(

@@ -26,7 +26,13 @@ BACKUP = VolumeBackup("id", 100.0, BackupMethod.FREEZE, 1)
 
 @pytest.mark.parametrize(
     ("pods", "expected"),
-    [(["ab", "bc"], {"abc", "S"}), (["abS"], {"Sab", "c"}), (["aS", "bS"], {*"abcS"}), (["ax", "bx"], {*"abcS"})],
+    [
+        (["ab", "bc"], {"abc", "S"}),
+        (["abS"], {"Sab", "c"}),
+        (["aS", "bS"], {*"abcS"}),
+        (["ab", "aS"], {"ab", "c", "S"}),
+        (["ax", "bx"], {*"abcS"}),
+    ],
 )
 def test_shared_volume_joins_only_claims_with_the_same_pods(pods, expected):
     volumes = [replace(VOLUME, claim=claim, node="" if claim == "S" else "one") for claim in "abcS"]
@@ -34,18 +40,22 @@ def test_shared_volume_joins_only_claims_with_the_same_pods(pods, expected):
 
 
 @pytest.mark.parametrize(
-    ("pods", "templates", "expected"),
+    ("recalled", "templates", "expected"),
     [
         (["ST"], ["ST", "S"], "ST"),
         (["aS"], ["bS"], "Sa"),
         ([], ["aS"], "Sa"),
         (["a", "aS"], ["aS"], "Sa"),
-        (["a", "S"], ["aS"], "Sa"),
+        (["a"], ["aS"], "Sa"),
+        (["a", "aS"], [], "Sa"),
+        (["abx", "aS"], [], "Sab"),
+        (["a", "b", "S"], ["bS"], "S"),
+        (["aS", "bT"], ["aST", "bST"], "Sa"),
     ],
 )
-def test_templates_neither_split_shared_volumes_nor_join_applications(pods, templates, expected):
+def test_templates_neither_split_shared_volumes_nor_join_applications(recalled, templates, expected):
     volumes = [replace(VOLUME, claim=claim, node="" if claim.isupper() else "one") for claim in "abST"]
-    assert "".join(item.claim for item in group_volumes(volumes, pods, templates)["S"]) == expected
+    assert "".join(item.claim for item in group_volumes(volumes, [], templates, recalled)["S"]) == expected
 
 
 def test_stopped_pod_keeps_its_group():

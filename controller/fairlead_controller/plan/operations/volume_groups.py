@@ -22,17 +22,23 @@ REPEAT_SECONDS = 120.0
 
 
 def group_volumes(
-    volumes: Sequence[Volume], pods: Sequence[Collection[str]], templates: Sequence[Collection[str]] = ()
+    volumes: Sequence[Volume],
+    pods: Sequence[Collection[str]],
+    templates: Iterable[Collection[str]] = (),
+    recalled: Collection[Collection[str]] = (),
 ) -> dict[str, tuple[Volume, ...]]:
-    """Return the group of each claim. `pods` has the claims of each pod, running or known from a backup.
+    """Return the group of each claim.
 
-    `templates` has the claims of each stopped workload's pod template. It can join groups, but never splits one.
+    `pods` has the claims of each pod, and `recalled` those of each stopped pod that a backup shows. `templates` has the
+    claims of each stopped workload's pod template. It can join groups, but never splits one.
     """
-    # A backup may name only some of a template's claims. That is the same pod, not another user of a shared volume.
-    others = [claims for claims in pods if claims and not any(map(set(claims).issubset, templates))]
     by_claim = {volume.claim: volume for volume in volumes}
+    shared = {volume.claim for volume in volumes if not volume.node}
+    # A copy on another node omits its pod's shared volumes, so its record must not look like a pod without them.
+    links = [[claim for claim in claims if claim in by_claim] for claims in recalled if shared.isdisjoint(claims)]
+    known = (*pods, *(claims for claims in recalled if not shared.isdisjoint(claims)))
     groups = {claim: frozenset({claim}) for claim in by_claim}
-    for link in (*_list_links(by_claim, pods), *_list_links(by_claim, (*others, *templates))):
+    for link in (*links, *_list_links(by_claim, known), *_list_links(by_claim, (*known, *templates))):
         merged = frozenset[str]().union(*(groups[claim] for claim in link))
         groups |= dict.fromkeys(merged, merged)
     return {claim: tuple(by_claim[member] for member in sorted(group)) for claim, group in groups.items()}
