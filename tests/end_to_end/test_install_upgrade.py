@@ -1,13 +1,14 @@
 """A fleet that the last release has installed, managed by the current CLI. Each test continues the previous one."""
 
-from concurrent.futures import ThreadPoolExecutor
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor, wait
 from importlib.metadata import version
 
 import pytest
 
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.system.shipped_files import UNITS
-from fairlead_testing.lab.installed_cluster import INSTALL_OPTIONS, InstalledCluster
+from fairlead_testing.lab.installed_cluster import GREETING, INSTALL_OPTIONS, InstalledCluster
 from fairlead_testing.lab.released_lab import install_release
 from fairlead_testing.lab.systemd_servers import reboot, run_on_server
 from fairlead_testing.lab.workloads import eventually
@@ -88,6 +89,8 @@ def test_release_installs_a_cluster(cluster):
     command = f"released/bin/fairlead install {FIRST} {SECOND} --bundle released.tar {INSTALL_OPTIONS}"
     cluster.user.run(command)
     cluster.run_sample_pod()
+    cluster.start_app()
+    cluster.wait_for_app()
     assert list_containers(FIRST, "controller", "Image") == [f"fairlead/controller:{RELEASE}"]
 
 
@@ -123,6 +126,23 @@ def test_upgrade_restarts_no_component(cluster):
         assert version("fairlead") in run_on_server(node, "docker exec fairlead-agent fairlead-agent version")
     cluster.run_sample_pod()
     assert list_processes(cluster) == before
+
+
+def test_first_apply_after_the_upgrade_fails_no_request_and_volumes_still_work(cluster):
+    proxies = "docker ps -qf label=fairlead.component=api-proxy"
+    old = run_on_server(SECOND, proxies)
+    responses = Counter()
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(cluster.user.run, "fairlead apply -f cluster.yaml -y --skip-check etcd-disk")
+        while wait([result], timeout=0.1).not_done:
+            responses.update(map(cluster.fetch, LAB.nodes))
+        result.result()
+    assert set(responses) == {GREETING}, responses
+    assert run_on_server(SECOND, proxies) not in ("", old)
+
+    cluster.user.run("kubectl delete -f app.yaml")
+    cluster.start_app()
+    cluster.wait_for_app()
 
 
 def test_unit_starts_the_old_image_until_an_upgrade_has_succeeded(cluster):
