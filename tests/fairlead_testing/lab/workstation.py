@@ -44,7 +44,8 @@ class Workstation:
     def start(self, line, **options):
         env = {
             "HOME": str(self.home),
-            "PATH": f"{self.home}/venv/bin:{self.home}/clone/.venv/bin:/usr/bin:/bin",
+            # A released version installs kubectl beside its own `fairlead`, and tells the user to extend the PATH.
+            "PATH": f"{self.home}/venv/bin:{self.home}/clone/.venv/bin:{self.home}/released/bin:/usr/bin:/bin",
             "LANG": "C.UTF-8",
             "FAIRLEAD_DEBUG": "1",
         }
