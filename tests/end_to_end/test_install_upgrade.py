@@ -128,16 +128,19 @@ def test_upgrade_restarts_no_component(cluster):
     assert list_processes(cluster) == before
 
 
-def test_first_apply_after_the_upgrade_fails_no_request_and_volumes_still_work(cluster):
+def test_first_apply_after_the_upgrade_keeps_a_server_serving_and_volumes_working(cluster):
+    """A node's port closes while its ingress pod is replaced, so the nodes must take turns."""
     proxies = "docker ps -qf label=fairlead.component=api-proxy"
     old = run_on_server(SECOND, proxies)
     responses = Counter()
     with ThreadPoolExecutor() as pool:
         result = pool.submit(cluster.user.run, "fairlead apply -f cluster.yaml -y --skip-check etcd-disk")
         while wait([result], timeout=0.1).not_done:
-            responses.update(map(cluster.fetch, LAB.nodes))
+            responses[tuple(map(cluster.fetch, LAB.nodes))] += 1
         result.result()
-    assert set(responses) == {GREETING}, responses
+    print(responses)
+    assert responses
+    assert [pair for pair in responses if GREETING not in pair] == []
     assert run_on_server(SECOND, proxies) not in ("", old)
 
     cluster.user.run("kubectl delete -f app.yaml")
