@@ -44,7 +44,7 @@ class Workstation:
     def start(self, line, **options):
         env = {
             "HOME": str(self.home),
-            # A released version installs kubectl beside its own `fairlead`, and tells the user to extend the PATH.
+            # The installer of an older release puts kubectl in released/bin, and asks the user to add it to the PATH.
             "PATH": f"{self.home}/venv/bin:{self.home}/clone/.venv/bin:{self.home}/released/bin:/usr/bin:/bin",
             "LANG": "C.UTF-8",
             "FAIRLEAD_DEBUG": "1",
