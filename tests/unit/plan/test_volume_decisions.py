@@ -48,7 +48,7 @@ def test_shared_volume_joins_only_claims_with_the_same_pods(pods, expected):
         (["a", "aS"], ["aS"], "Sa"),
         (["a"], ["aS"], "Sa"),
         (["a", "aS"], [], "Sa"),
-        (["abx", "aS"], [], "Sab"),
+        (["ab", "aS"], ["bS"], "S"),
         (["a", "b", "S"], ["bS"], "S"),
         (["aS", "bT"], ["aST", "bST"], "Sa"),
     ],

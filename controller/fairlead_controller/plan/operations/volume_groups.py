@@ -24,7 +24,7 @@ REPEAT_SECONDS = 120.0
 def group_volumes(
     volumes: Sequence[Volume],
     pods: Sequence[Collection[str]],
-    templates: Iterable[Collection[str]] = (),
+    templates: Collection[Collection[str]] = (),
     recalled: Collection[Collection[str]] = (),
 ) -> dict[str, tuple[Volume, ...]]:
     """Return the group of each claim.
@@ -35,10 +35,10 @@ def group_volumes(
     by_claim = {volume.claim: volume for volume in volumes}
     shared = {volume.claim for volume in volumes if not volume.node}
     # A copy on another node omits its pod's shared volumes, so its record must not look like a pod without them.
-    links = [[claim for claim in claims if claim in by_claim] for claims in recalled if shared.isdisjoint(claims)]
-    known = (*pods, *(claims for claims in recalled if not shared.isdisjoint(claims)))
+    local_parts = [set(claims) - shared for claims in (*recalled, *templates) if not shared.isdisjoint(claims)]
+    known = (*pods, *(claims for claims in recalled if not any(map(set(claims).issubset, local_parts))))
     groups = {claim: frozenset({claim}) for claim in by_claim}
-    for link in (*links, *_list_links(by_claim, known), *_list_links(by_claim, (*known, *templates))):
+    for link in (*_list_links(by_claim, known), *_list_links(by_claim, (*known, *templates))):
         merged = frozenset[str]().union(*(groups[claim] for claim in link))
         groups |= dict.fromkeys(merged, merged)
     return {claim: tuple(by_claim[member] for member in sorted(group)) for claim, group in groups.items()}
