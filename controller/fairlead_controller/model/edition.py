@@ -61,6 +61,8 @@ class Edition(IntEnum):
     Local volumes are copied to another node by default. api-proxy moves its clients away from an overloaded API server.
     The storage add-ons stay ready while an API server is slow.
     """
+    VERSION_0_7 = 20
+    """The ingress can keep visitors waiting while a release replaces a site's only pod. No container changes."""
 
 
 LATEST_EDITION = max(Edition)
