@@ -47,7 +47,7 @@ from fairlead_controller.plan.k8s_objects import (
     build_rule,
 )
 from fairlead_wire.kubernetes.annotations import LOADED_AT
-from fairlead_wire.protocol import node_exclusion
+from fairlead_wire.protocol import holding, node_exclusion
 from fairlead_wire.protocol.cni import INGRESS_METRICS_PORT
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 
@@ -96,7 +96,10 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
     ingress_class = build_document(
         "networking.k8s.io/v1", "IngressClass", TRAEFIK, spec={"controller": "traefik.io/ingress-controller"}
     )
-    yield add_annotations(ingress_class, {"ingressclass.kubernetes.io/is-default-class": "true"})
+    class_annotations = {"ingressclass.kubernetes.io/is-default-class": "true"}
+    if traefik_config.can_hold_requests(cluster.cluster):
+        class_annotations[holding.CAPABILITY_ANNOTATION] = "true"
+    yield add_annotations(ingress_class, class_annotations)
     yield from _build_gateway_objects(cluster)
     if traefik_config.has_gate(cluster.cluster):
         yield from _build_probe_routes()
@@ -202,7 +205,9 @@ def _build_daemon_set(traefik: Workload, max_unavailable: str) -> Document:
 def _build_config_map(settings: Ingress, cluster: Cluster) -> Document | None:
     """Build the ConfigMap with Traefik's middlewares and redirects. `apply` waits until every pod enforces it."""
     if traefik_config.has_gate(cluster):
-        config, loaded_path = traefik_config.build_dynamic_config(settings, traefik_config.has_health_url(cluster))
+        config, loaded_path = traefik_config.build_dynamic_config(
+            settings, traefik_config.has_health_url(cluster), traefik_config.can_hold_requests(cluster)
+        )
         data = {CONFIG_FILE: to_canonical_json(config)}
         config_map = build_document("v1", "ConfigMap", f"{NAMESPACE}/{TRAEFIK}", data=data)
         return mark_awaited(add_annotations(config_map, {LOADED_AT: f"{PING_PORT}{loaded_path}"}))

@@ -12,6 +12,7 @@ from fairlead_controller.plan import catalog
 from fairlead_controller.plan.desired.image_pins import ImageLookup
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_wire.protocol.cni import INGRESS_METRICS_PORT, INGRESS_NAMESPACE
+from fairlead_wire.protocol.holding import HOLD, HOLD_SECONDS
 from fairlead_wire.protocol.task import compute_digest, to_canonical_json
 from fairlead_wire.protocol.visitors import HEALTH_PATH
 
@@ -36,6 +37,11 @@ _RETRY = {"retry": {"attempts": 12, "initialInterval": "20ms"}}
 
 Concurrent requests share the round robin, so with two replicas, each attempt has an even chance of the failed one.
 """
+_DIAL_TIMEOUT = "500ms"
+_HOLD_RETRY = {"retry": {"attempts": 1000, "initialInterval": "250ms", "timeout": f"{HOLD_SECONDS}s"}}
+"""The timeout ends a request before its last attempt. After that attempt, `_RETRY` would start the wait again."""
+_HOLD_TRANSPORT = {"maxIdleConnsPerHost": -1, "forwardingTimeouts": {"dialTimeout": _DIAL_TIMEOUT}}
+"""A connection that is kept open would carry requests to the old pod until the moment when it stops."""
 _HTTPS_REDIRECT = {"redirectScheme": {"scheme": "https", "permanent": False}}
 """Browsers would keep a permanent redirect after the user disables it."""
 _REDIRECT_PRIORITY = 2**62
@@ -111,6 +117,11 @@ def has_health_url(cluster: Cluster) -> bool:
     return cluster.edition >= Edition.VERSION_0_6 and addons.has_ingress_host_ports(cluster.spec.spec)
 
 
+def can_hold_requests(cluster: Cluster) -> bool:
+    """Return whether a Service can use the annotations of `fairlead_wire.protocol.holding`."""
+    return cluster.edition >= Edition.VERSION_0_7
+
+
 def mounts_acme_redirects(cluster: Cluster) -> bool:
     """Return whether the ACME issuer redirects through `ACME_REDIRECTS`, which exempts the HTTPS of trusted proxies."""
     settings = cluster.spec.spec.addons.ingress or Ingress()
@@ -155,7 +166,7 @@ def build_command(cluster: Cluster) -> list[str]:
         command += _build_user_flags(settings)
     if cluster.edition >= Edition.APPLICATION_UPTIME:
         # A pod responds within milliseconds. An ExternalName needs a DNS query, and can be on another continent.
-        dial_timeout = "2s" if settings.allow_external_names else "500ms"
+        dial_timeout = "2s" if settings.allow_external_names else _DIAL_TIMEOUT
         command += (*_UPTIME_FLAGS, f"--serverstransport.forwardingtimeouts.dialtimeout={dial_timeout}")
     if has_metrics(cluster):
         command += _METRICS_FLAGS
@@ -197,11 +208,14 @@ def build_user_middlewares(settings: Ingress) -> Document:
     return middlewares
 
 
-def build_dynamic_config(settings: Ingress, has_health: bool = False) -> tuple[Document, str]:
+def build_dynamic_config(settings: Ingress, has_health: bool = False, can_hold: bool = False) -> tuple[Document, str]:
     """Return the dynamic configuration, and a path on `PING_PORT` that only this configuration serves."""
     middlewares = {**build_user_middlewares(settings), REDIRECT_MIDDLEWARE: _HTTPS_REDIRECT, _RETRY_MIDDLEWARE: _RETRY}
     routers: Document = {"health": _HEALTH_ROUTER} if has_health else {}
-    services = {"services": {"health": _HEALTH_SERVICE}} if has_health else {}
+    sections: Document = {"services": {"health": _HEALTH_SERVICE}} if has_health else {}
+    if can_hold:
+        middlewares[HOLD] = _HOLD_RETRY
+        sections["serversTransports"] = {HOLD: _HOLD_TRANSPORT}
     for source, target in settings.redirects.items():
         name = f"redirect-{compute_digest(source.encode())[:16]}"  # Traefik reads dots in a name as nesting.
         redirect = {"regex": "^(https?)://[^/]+(.*)$", "replacement": f"${{1}}://{target}${{2}}", "permanent": True}
@@ -213,7 +227,7 @@ def build_dynamic_config(settings: Ingress, has_health: bool = False) -> tuple[D
         routers[REDIRECT_MIDDLEWARE] = {**router, "entryPoints": ["web"]}
     path = f"/loaded/{compute_digest(to_canonical_json([middlewares, routers]).encode())[:16]}"
     routers["loaded"] = {"entryPoints": [TRAEFIK], "rule": f"Path(`{path}`)", "service": "ping@internal"}
-    return {"http": {"middlewares": middlewares, "routers": routers, **services}}, path
+    return {"http": {"middlewares": middlewares, "routers": routers, **sections}}, path
 
 
 def _build_redirect_router(rule: str, middleware: str, priority: int) -> Document:
