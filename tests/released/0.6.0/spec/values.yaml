@@ -1,0 +1,1 @@
+password: made for this
