@@ -14,7 +14,7 @@ x-logging: &logging
   options: {max-size: 10m, max-file: "3"}
 
 x-controller: &controller
-  image: fairlead/controller:0.6.0
+  image: fairlead/controller:0.7.0
   pull_policy: never  # load the image with `fairlead images bundle load`
   restart: unless-stopped  # a controller that loses its leadership exits, and must restart as a standby
   logging: *logging

@@ -25,7 +25,7 @@ SUITABLE = {
 }
 CONTROLLER = {
     "controller_state": "running",
-    "controller_image": "fairlead/controller:0.6.0",
+    "controller_image": "fairlead/controller:0.7.0",
     "controller_fleet": "ours 192.0.2.1:7071",
     "has_controller_data": 1,
     "has_database": 1,

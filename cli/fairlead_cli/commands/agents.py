@@ -34,7 +34,7 @@ app = create_group_app("agents", "Upgrade the agents on the fleet's nodes.")
     epilog=format_examples(
         "fairlead fleet agents upgrade --dry-run",
         "fairlead fleet agents upgrade --cluster main",
-        "fairlead fleet agents upgrade --image fairlead/agent:0.6.0 --node web-1 --yes",
+        "fairlead fleet agents upgrade --image fairlead/agent:0.7.0 --node web-1 --yes",
     ),
 )
 def upgrade_agents(

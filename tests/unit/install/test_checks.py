@@ -82,7 +82,7 @@ def test_existing_controller_must_be_standard_and_running(facts, expected):
     assert join_names(checks.check_existing_controller(build_server(**CONTROLLER | facts))) == expected
 
 
-@pytest.mark.parametrize(("version", "expected"), [("0.5.9", "version"), ("0.6.0", ""), ("0.10.0", "")])
+@pytest.mark.parametrize(("version", "expected"), [("0.6.9", "version"), ("0.7.0", ""), ("0.10.0", "")])
 def test_controller_is_never_downgraded(version, expected):
     assert join_names(checks.check_controller(build_server(**CONTROLLER), f"fairlead/controller:{version}")) == expected
 
