@@ -8,7 +8,7 @@ import shutil
 import sqlite3
 import tempfile
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
@@ -54,6 +54,11 @@ class FairleadRelease:
         """The version number. The two builds of 0.1.0 are named after their commits."""
         return tuple(map(int, str(self).split("."))) if "." in str(self) else (0, 1, 0)
 
+    @property
+    def lab(self) -> FairleadRelease:
+        """The fixtures in `lab/`. They are from another fleet, which has its own database and encryption key."""
+        return FairleadRelease(self.directory / "lab")
+
     def copy_files(self, name: str, target: Path) -> Path:
         """Copy a directory of fixtures to `target`, decode its .base64 files, and return `target`."""
         shutil.copytree(self.directory / name, target)
@@ -75,6 +80,12 @@ class FairleadRelease:
         shutil.copy(self.directory / "controller/seal.key", key)
         key.chmod(0o600)
         return KeySource(KeyKind.FILE, str(key))
+
+    def read_rows(self, query: str) -> list[Any]:
+        """Run a query on the controller's database, without a migration."""
+        with closing(sqlite3.connect(":memory:")) as database:
+            database.executescript(self.read_text("controller/fairlead.sql"))
+            return database.execute(query).fetchall()
 
     def open_store(self, extra_sql: str = "") -> MemoryStore:
         """Return an in-memory copy of the controller's database, migrated to the current schema."""
@@ -132,6 +143,8 @@ def read_records(repositories: Repositories) -> dict[str, Any]:
         "proxy": repositories.registries.get_proxy(),
         "kubeconfigs": repositories.kubeconfigs.list_unexpired(0.0),
         "notifications": (repositories.notifications.get_settings(), repositories.notifications.get_state()),
+        "dns_failovers": repositories.dns_failovers.all(),
+        "deleted_image_tags": repositories.image_records.list_deleted(),
         "tenants": repositories.tenant_usage.list_records(),
         "tenant_usage": read_tenant_usage(repositories),
     }
@@ -151,6 +164,12 @@ def select_recorded(current: Any, recorded: Any) -> Any:
     if isinstance(current, list) and isinstance(recorded, list) and len(current) == len(recorded):
         return list(map(select_recorded, current, recorded))
     return current
+
+
+def has_every_value(record: Any, text: str | bytes) -> bool:
+    """Return whether a dataclass has every value of the JSON text from which it was read."""
+    recorded = json.loads(text)
+    return select_recorded(json.loads(json.dumps(asdict(record))), recorded) == recorded
 
 
 @cache

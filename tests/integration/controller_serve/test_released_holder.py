@@ -92,7 +92,7 @@ async def test_holder_reports_the_loss_only_to_the_destination_that_it_has_not_r
     assert delivery.proxies == (("https", "http://proxy.invalid:3128"),)
 
 
-async def test_new_controller_learns_the_open_incidents_from_the_holder(state, recorded, store):
+async def test_new_controller_learns_the_open_incidents_from_the_holder(release, state, recorded, store):
     alarm = ControllerAlarm(state, AsyncMock(), AsyncMock(), time.monotonic, time.time)
     settings, restored, nodes = await store.read(
         lambda stored: (stored.notifications.get_settings(), stored.notifications.get_state(), stored.nodes.all())
@@ -109,10 +109,10 @@ async def test_new_controller_learns_the_open_incidents_from_the_holder(state, r
     alarms = HolderAlarms(deps.sessions, deps.instructions, deps.holder_images)
     merged = await alarms.exchange(restored, settings, fleet, is_planned=False)
 
-    assert restored.incidents == ()
+    assert (restored.incidents, restored.alerts) == ((), ())
     assert [item.url for item in settings.receivers] == [item.url for item in recorded.alarm.destinations]
-    [warning], [loss] = merged.incidents, merged.alerts
-    [expected] = json.loads(recorded.record.content)["incidents"]
+    warning, loss = (*merged.incidents, *merged.alerts)
+    [expected] = json.loads(recorded.record.content)["alerts" if release.version >= (0, 6, 0) else "incidents"]
     assert select_recorded(json.loads(json.dumps(asdict(warning))), expected) == expected
     assert (loss.key.node, loss.notified) == ("web-1", ("hook",))
     assert (loss.opened_at, merged.adopted) == (recorded.report.sent_at, (recorded.report.id,))

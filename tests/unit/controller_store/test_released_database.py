@@ -56,6 +56,7 @@ def count_records(repositories: Repositories) -> Mapping[str, int]:
     revisions = [repositories.clusters.get_revision(record.name, number) for record in clusters for number in (1, 2)]
     operations = repositories.operations.all()
     settings = repositories.notifications.get_settings()
+    state = repositories.notifications.get_state()
     return {
         "node": len(nodes),
         "cluster": len(clusters),
@@ -81,9 +82,11 @@ def count_records(repositories: Repositories) -> Mapping[str, int]:
         "removed_node": len(repositories.nodes.list_forgotten()),
         "image_records": len(repositories.image_records.all()),
         "expiry_clock": int(repositories.expiry_clock.get().checked_at > 0),
-        "notification": sum(map(bool, (settings.destinations, repositories.notifications.get_state().incidents))),
+        "notification": sum(map(bool, (settings.destinations, state.alerts or state.incidents))),
         "tenant_record": len(repositories.tenant_usage.list_records()),
         "tenant_usage": len(read_tenant_usage(repositories)),
+        "dns_failover": len(repositories.dns_failovers.all()),
+        "deleted_image_tag": len(repositories.image_records.list_deleted()),
     }
 
 
