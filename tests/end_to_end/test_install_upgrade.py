@@ -16,7 +16,7 @@ from fairlead_testing.lab.workstation import create_bundle, install_wheel, open_
 
 pytestmark = pytest.mark.timeout(3600)
 
-RELEASE, RELEASE_COMMIT, RELEASE_KUBERNETES = "0.5.0", "640e3a95", "v1.37.2"
+RELEASE, RELEASE_COMMIT, RELEASE_KUBERNETES = "0.6.0", "79a821e5", "v1.37.2"
 LAB = Lab("previous", 2)
 FIRST, SECOND = LAB.nodes
 OPTIONS = "--sudo-password-file password -y"

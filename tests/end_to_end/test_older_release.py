@@ -131,7 +131,8 @@ def test_an_upgrade_keeps_containers_and_the_objects_of_manifests(lab: MixedLab,
 
 
 @pytest.mark.parametrize(
-    ("commit", "version"), [("8c76f9dc", "0.2.0"), ("57e7ee9e", "0.3.0"), ("39f64b80", "0.4.0"), ("640e3a95", "0.5.0")]
+    ("commit", "version"),
+    [("8c76f9dc", "0.2.0"), ("57e7ee9e", "0.3.0"), ("39f64b80", "0.4.0"), ("640e3a95", "0.5.0"), ("79a821e5", "0.6.0")],
 )
 def test_upgrades_and_an_agent_rollback_replace_no_container(commit: str, version: str, tmp_path: Path) -> None:
     runtime = PodRuntime.DOCKER if version == "0.2.0" else PodRuntime.CONTAINERD
