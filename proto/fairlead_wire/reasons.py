@@ -238,6 +238,8 @@ class Reason(StrEnum):
     """The image does not fit the tenant's image quota."""
     IMAGE_USE_UNKNOWN = auto()
     """No image was deleted, because a cluster cannot be searched for its users, or a restore is not confirmed."""
+    IMAGE_CONTAINS_SECRETS = auto()
+    """The image was not pushed, because it contains an env file, a secret or the manifests of its Compose project."""
     PORT_TAKEN = auto()
     """Another container or process uses the port."""
     DISK_FULL = auto()

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
 from itertools import cycle
 from uuid import uuid4
 
@@ -19,6 +22,7 @@ from fairlead_testing.lab.installed_cluster import install_from_bundle
 from fairlead_testing.lab.workloads import fetch_page
 from fairlead_testing.soak.cluster import WAIT_SECONDS, Soak
 from fairlead_testing.soak.workload import is_ready
+from fairlead_wire.protocol.holding import HOLD_SECONDS
 
 LAB = Lab("bench-deploy", 3)
 REPEATS = 5
@@ -27,6 +31,7 @@ RATIO = 1.3
 UNCHANGED_SECONDS = 5
 REQUESTS_PER_SECOND = 20
 REQUEST_TIMEOUT_SECONDS = 8
+START_SECONDS = 20
 PROJECT, PLAIN = "shop", "plain"
 """The namespaces and directories of the two sites."""
 HOST = "shop.example.test"
@@ -41,6 +46,20 @@ services:
     image: fairlead-test/bench-{PROJECT}
     deploy: {{replicas: {REPLICAS}}}
     x-ports: ["{HOST}:80/https"]
+"""
+_COMPOSE_FILE_WITH_VOLUME = f"""\
+services:
+  web:
+    build: .
+    image: fairlead-test/bench-{PROJECT}
+    command: sh -c "sleep {START_SECONDS}; exec nginx -g 'daemon off;'"
+    volumes: ["log:/log"]
+    x-ports: ["{HOST}:80/https"]
+volumes: {{log: null}}
+"""
+_LOGGING_CONFIG = """\
+events { worker_connections 4096; }
+http { log_format path $uri; server { listen 80; access_log /log/paths path; return 200; } }
 """
 _MANIFEST = f"""\
 apiVersion: v1
@@ -87,7 +106,12 @@ def measure() -> list[Measurement]:
     with install_from_bundle(LAB) as cluster:
         fleet = Soak(cluster.user, LAB)
         fleet.install_compose()
-        return [_compare_releases(fleet), *_measure_unchanged(fleet), *_measure_failed_requests(fleet)]
+        return [
+            _compare_releases(fleet),
+            *_measure_unchanged(fleet),
+            *_measure_failed_requests(fleet),
+            *_measure_site_with_volume(fleet),
+        ]
 
 
 def _compare_releases(fleet: Soak) -> Measurement:
@@ -153,7 +177,44 @@ def _measure_failed_requests(fleet: Soak) -> Iterator[Measurement]:
         yield Measurement(title, "", 0, (pages.count(""),), f"{len(pages)} requests", must_be_zero=True)
 
 
-def _request_pages_during(fleet: Soak, release: Callable[[], None]) -> list[str]:
+def _measure_site_with_volume(fleet: Soak) -> Iterator[Measurement]:
+    """Release a site that stops first and starts slowly. It logs each request's unique path to its volume."""
+
+    def build() -> None:
+        _build_project(fleet)
+        directory = fleet.user.home / PROJECT
+        (directory / "compose.yaml").write_text(_COMPOSE_FILE_WITH_VOLUME)
+        (directory / "nginx.conf").write_text(_LOGGING_CONFIG)
+        (directory / "Dockerfile").write_text(f"{_DOCKERFILE}COPY nginx.conf /etc/nginx/\n")
+
+    def visit(address: str) -> str:
+        path = f"/{uuid4().hex}"
+        with suppress(OSError, HTTPException), closing(HTTPConnection(address, timeout=HOLD_SECONDS)) as connection:
+            connection.request(next(methods), path, "body", {"Host": HOST})
+            return path if connection.getresponse().status == 200 else ""
+        return ""
+
+    methods = cycle(("GET", "POST"))
+    build()
+    fleet.run_with_docker(DEPLOY)
+    build()
+    paths = _request_pages_during(fleet, lambda: fleet.run_with_docker(DEPLOY), visit)
+    received = fleet.user.run(f"kubectl -n {PROJECT} exec deployment/web -- cat /log/paths", is_quiet=True).split()
+    repeated = sum(count > 1 for path, count in Counter(received).items() if path != "/")
+    title = f"Release of a site with a volume that starts in {START_SECONDS} s"
+    yield Measurement(
+        f"{title}: failed requests", "", 0, (paths.count(""),), f"{len(paths)} requests", must_be_zero=True
+    )
+    yield Measurement(f"{title}: requests that arrived twice", "", 0, (repeated,), must_be_zero=True)
+
+
+def _request_front_page(address: str) -> str:
+    return fetch_page(address, HOST, REQUEST_TIMEOUT_SECONDS)
+
+
+def _request_pages_during(
+    fleet: Soak, release: Callable[[], object], visit: Callable[[str], str] = _request_front_page
+) -> list[str]:
     """Request the site at a fixed rate until the old pods are gone. A failed request has an empty page."""
     is_finished = threading.Event()
     addresses = cycle(fleet.list_addresses())
@@ -161,9 +222,9 @@ def _request_pages_during(fleet: Soak, release: Callable[[], None]) -> list[str]
     def send_requests() -> list[str]:
         requests = []
         started = time.monotonic()
-        with ThreadPoolExecutor(REQUESTS_PER_SECOND * REQUEST_TIMEOUT_SECONDS) as visitors:
+        with ThreadPoolExecutor(REQUESTS_PER_SECOND * HOLD_SECONDS) as visitors:
             while not is_finished.wait(started + len(requests) / REQUESTS_PER_SECOND - time.monotonic()):
-                requests.append(visitors.submit(fetch_page, next(addresses), HOST, REQUEST_TIMEOUT_SECONDS))
+                requests.append(visitors.submit(visit, next(addresses)))
         return [request.result() for request in requests]
 
     with ThreadPoolExecutor(1) as pool:
@@ -200,7 +261,8 @@ def _list_pods(fleet: Soak, namespace: str) -> list[dict]:
 
 def _wait_for_old_pods(fleet: Soak, namespace: str) -> None:
     def are_gone() -> bool:
-        return list(map(is_ready, _list_pods(fleet, namespace))) == [True] * REPLICAS
+        pods = _list_pods(fleet, namespace)
+        return bool(pods) and all(is_ready(pod) and "deletionTimestamp" not in pod["metadata"] for pod in pods)
 
     fleet.wait_for("the old pods are gone", are_gone, period=2)
 

@@ -18,20 +18,22 @@ import typer
 from fairlead_cli.commands.access.tokens import parse_duration
 from fairlead_cli.commands.deploy import DEFAULT_TIMEOUT, ClusterOption, ProjectOption, TimeoutOption
 from fairlead_cli.deploy.compose import ComposeOptions, open_compose
+from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease
+from fairlead_cli.deploy.decisions.rollback import draft_rollback
 from fairlead_cli.deploy.deployment import ensure_namespace
-from fairlead_cli.deploy.history import History, ProjectRelease
+from fairlead_cli.deploy.history import History, find_projects
 from fairlead_cli.deploy.kubectl import open_exec_command, require_kubectl
 from fairlead_cli.deploy.lock import lock_project
 from fairlead_cli.deploy.logs import follow_logs, read_logs
-from fairlead_cli.deploy.planning import CLAIM
 from fairlead_cli.deploy.projects import ProjectSummary, list_projects, remove_project
 from fairlead_cli.deploy.registry import ProjectRegistry
-from fairlead_cli.deploy.releasing import ReleaseOptions, Releaser
-from fairlead_cli.deploy.rollback import draft_rollback
+from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
+from fairlead_cli.deploy.rollout import observe_settled
 from fairlead_cli.deploy.session import Namespace, Session, open_session
+from fairlead_cli.deploy.translation.inputs import Inputs, check_source
 from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label, get_name, to_object_name
 from fairlead_cli.deploy.translation.translate import choose_namespace
-from fairlead_cli.deploy.volume_copy import VolumeCopy
+from fairlead_cli.deploy.volume_copy import VolumeCopy, require_known_volume
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, YesOption, create_group_app, format_examples
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -189,36 +191,39 @@ def rollback(
 ) -> None:
     """Return to an earlier release, with its images, variables and files.
 
-    A rollback changes no data, and neither runs nor undoes a migration. It needs no source code and no Docker.
+    A rollback changes no data, and neither runs nor undoes a migration. A store, such as a database, keeps its newer
+    image. The command needs no source code and no Docker.
     """
     options = ReleaseOptions(parse_duration(timeout), yes, dry_run, output)
     session, namespace = _open_project(context, project, cluster)
     _read_history(namespace)  # A missing project has no namespace for the lock.
     with nullcontext(namespace) if dry_run else lock_project(namespace, session.user) as locked:
         stored = _read_history(locked)
-        draft, notes = draft_rollback(stored, number)
+        observed = observe_settled(locked, stored)
+        draft, notes = draft_rollback(stored, number, observed)
         if session.has_controller:
             references = [image.reference for image in draft.images.values()]
             ProjectRegistry(session, namespace.name).require_images(references)
-        Releaser(session, locked, stored, options).release(draft, notes)
+        Releaser(session, locked, stored, options).release(Draft(draft, notes), observed)
 
 
 @app.command(
     epilog=format_examples(
-        "fairlead app copy ./uploads uploads",
+        "fairlead app copy ./uploads dir-uploads   # the volume of the mount ./uploads",
         "fairlead app copy ../db-data db -p shop --owner 999:999 --replace",
     )
 )
 def copy(
     context: typer.Context,
     source: Annotated[Path, typer.Argument(metavar="DIRECTORY", help="Directory on this machine.")],
-    volume: Annotated[
-        str, typer.Argument(metavar="VOLUME", help="Name of the volume. It is created if it is missing.")
-    ],
+    volume: Annotated[str, typer.Argument(metavar="VOLUME", help="Name of the volume, from `fairlead app ls`.")],
     owner: Annotated[
         str, typer.Option("--owner", metavar="UID:GID", help="Owner of the copied files. Default: as on this machine.")
     ] = "",
     replaces: Annotated[bool, typer.Option("--replace", help="Delete the volume's current contents.")] = False,
+    creates: Annotated[
+        bool, typer.Option("--create", help="Create a missing volume. Default: only before the first release.")
+    ] = False,
     project: ProjectOption = "",
     cluster: ClusterOption = "",
     timeout: TimeoutOption = DEFAULT_TIMEOUT,
@@ -240,6 +245,8 @@ def copy(
     require_kubectl()
     session, namespace = _open_project(context, project, cluster)
     claim = to_object_name(volume)
+    if not creates:
+        require_known_volume(namespace, claim)
     if dry_run:
         exists = namespace.get(CLAIM, claim) is not None
         action = "replace the contents of" if replaces else "fill the empty"
@@ -296,16 +303,23 @@ def rm(
 def _open_project(
     context: typer.Context, project: str, cluster: str, *, only_reads: bool = False
 ) -> tuple[Session, Namespace]:
-    if not project:
+    """Open the named project, or the project of this directory. Unless the command only reads, check its source."""
+    if project:
+        name = choose_namespace(project)
+        session = open_session(context, cluster, only_reads=only_reads)
+        return session, session.open_namespace(name)
+    with open_compose(ComposeOptions()) as compose:
         try:
-            with open_compose(ComposeOptions()) as compose:
-                project = compose.read_name()
+            project = compose.read_name()
         except FairleadError as error:
             error.next_step = "Select a project with `-p PROJECT`. `fairlead app ls` lists the projects."
             raise
-    name = choose_namespace(project)
-    session = open_session(context, cluster, only_reads=only_reads)
-    return session, session.open_namespace(name)
+        session, namespace = _open_project(context, project, cluster, only_reads=only_reads)
+        # A label confirms the usual case, so the release records are rarely read.
+        if not only_reads and namespace.name not in find_projects(session, compose.read_origin(Inputs()).source):
+            known = History(namespace).inputs or Inputs()
+            check_source(known, compose.read_origin(known), is_named=False)
+    return session, namespace
 
 
 def _read_history(namespace: Namespace) -> History:

@@ -44,9 +44,9 @@ app = create_command_app()
     epilog=format_examples(
         "fairlead deploy --host shop.example.com=web:8000   # the first release",
         "fairlead deploy                                    # every later release",
-        "fairlead deploy -f compose.yaml -f compose.production.yaml",
+        "fairlead deploy -f compose.yaml -f compose.production.yaml   # later releases use these files too",
         "fairlead deploy -p shop-pr-7 --host pr-7.example.com=web:8000   # a preview environment",
-        "fairlead deploy --dry-run -o yaml > manifests.yaml",
+        "fairlead deploy --dry-run -o yaml > ../manifests.yaml",
     )
 )
 def deploy(
@@ -66,14 +66,28 @@ def deploy(
     project_name: ProjectOption = "",
     files: Annotated[
         list[str] | None,
-        typer.Option("--file", "-f", metavar="PATH", help="Compose file. Can be repeated. Default: as in Compose."),
+        typer.Option(
+            "--file",
+            "-f",
+            metavar="PATH",
+            help="Compose file. Can be repeated. Default: those of the last release, or only compose.yaml.",
+        ),
     ] = None,
     env_files: Annotated[
         list[str] | None,
-        typer.Option("--env-file", metavar="PATH", help="File with variables for the Compose files. Default: .env."),
+        typer.Option(
+            "--env-file",
+            metavar="PATH",
+            help="File with variables for the Compose files. Default: that of the last release, or .env.",
+        ),
     ] = None,
     profiles: Annotated[
-        list[str] | None, typer.Option("--profile", metavar="PROFILE", help="Compose profile to enable.")
+        list[str] | None,
+        typer.Option(
+            "--profile",
+            metavar="PROFILE",
+            help="Compose profile to enable, or '' for none. Default: those of the last release.",
+        ),
     ] = None,
     build: Annotated[
         bool | None,
@@ -81,7 +95,7 @@ def deploy(
             "--build/--no-build", show_default=False, help="Build the images first. Default: yes, except in a dry run."
         ),
     ] = None,
-    pull: Annotated[bool, typer.Option("--pull", help="Pull each image that has no `build` again.")] = False,
+    pull: Annotated[bool, typer.Option("--pull", help="Also update the images of stores, such as databases.")] = False,
     cluster: ClusterOption = "",
     timeout: TimeoutOption = DEFAULT_TIMEOUT,
     dry_run: Annotated[
@@ -96,10 +110,11 @@ def deploy(
     """Build and release a Compose project.
 
     The command reads the compose.yaml or the Dockerfile in this directory, builds and pushes the images, and shows the
-    changes. It runs migrations, replaces the services in dependency order, and returns when the ingress serves them.
-    If a service fails, the previous release is restored, and the exit code is 1. Volumes are never deleted.
+    steps. It runs migrations, replaces the services in dependency order, and requests each site. If a service or a
+    site fails, the previous release is restored, and the exit code is 1. Volumes are never deleted.
 
-    On a terminal, the command prompts before an outage or a removal. To finish an interrupted release, run it again.
+    Removing a service or emptying a variable requires confirmation, or --yes in a script. On a terminal, the command
+    also prompts before an outage. To finish an interrupted release, run it again.
     """
     options = ReleaseOptions(parse_duration(timeout), yes, dry_run, output)
     host_changes = parse_host_options(hosts or (), removed_hosts or ())
@@ -107,16 +122,17 @@ def deploy(
     image_options = ImageOptions(builds, pulls_missing=builds or pull or not dry_run, pulls_all=pull)
     prints_manifests = dry_run and output is OutputFormat.YAML
     with open_compose(ComposeOptions(project_name, files or (), env_files or (), profiles or ())) as compose:
-        project = compose.read_project(lambda message: print_err(f"Warning: {message}"))
         if prints_manifests and not _has_context(context):
-            _print_manifests(project.name, translate_offline(compose, project, host_changes, image_options))
+            _print_manifests(*translate_offline(compose, host_changes, image_options))
             return
-        deployment = Deployment(open_session(context, cluster), project, host_changes, image_options)
+        deployment = Deployment(
+            open_session(context, cluster), compose, bool(project_name), host_changes, image_options
+        )
         if prints_manifests:
-            draft, notes = deployment.prepare(compose)
-            _print_manifests(project.name, Translation(draft.stages, notes))
+            draft = deployment.prepare()
+            _print_manifests(deployment.name, Translation(draft.release.stages, draft.notes))
         else:
-            deployment.run(compose, options)
+            deployment.run(options)
 
 
 def _has_context(context: typer.Context) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fairlead_cli.deploy.changes import get_key
+from fairlead_cli.deploy.decisions.releases import get_key
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field

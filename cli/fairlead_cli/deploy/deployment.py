@@ -11,19 +11,25 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from fairlead_cli.deploy.compose import Compose
-from fairlead_cli.deploy.history import History, ProjectRelease
+from fairlead_cli.deploy.copied_secrets import find_copied_secrets
+from fairlead_cli.deploy.decisions.releases import ProjectRelease
+from fairlead_cli.deploy.history import History, find_projects
 from fairlead_cli.deploy.images import ImageOptions, ImageSupply, list_unknown_images
 from fairlead_cli.deploy.lock import lock_project
 from fairlead_cli.deploy.registry import ProjectRegistry
-from fairlead_cli.deploy.releasing import ReleaseOptions, Releaser
+from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
+from fairlead_cli.deploy.rollout import observe_settled
 from fairlead_cli.deploy.session import Namespace, Session
+from fairlead_cli.deploy.traffic import read_network_facts
 from fairlead_cli.deploy.translation.findings import Note
-from fairlead_cli.deploy.translation.inputs import Image, Project, Target
+from fairlead_cli.deploy.translation.inputs import Image, Inputs, Project, Target, check_source, list_lost_variables
+from fairlead_cli.deploy.translation.isolation import DEFAULT_POD_CIDR
+from fairlead_cli.deploy.translation.objects import get_name, get_pod_template
 from fairlead_cli.deploy.translation.sites import normalize_hostname, read_port_names
 from fairlead_cli.deploy.translation.translate import Translation, choose_namespace, translate_project
 from fairlead_cli.images.upload import ImageTooLarge
 from fairlead_cli.render.console import print_err
-from fairlead_wire.errors import FairleadError, Invalid
+from fairlead_wire.errors import FairleadError, Invalid, Refused
 from fairlead_wire.kubernetes.object_fields import get_list, get_map
 from fairlead_wire.kubernetes.quantities import parse_quantity
 from fairlead_wire.reasons import Reason
@@ -80,49 +86,88 @@ def ensure_namespace(session: Session, namespace: Namespace) -> None:
         namespace.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace.name}})
 
 
-def translate_offline(compose: Compose, project: Project, hosts: HostChanges, options: ImageOptions) -> Translation:
-    """Return the objects of a project for a user who has no fleet."""
+def translate_offline(compose: Compose, hosts: HostChanges, options: ImageOptions) -> tuple[str, Translation]:
+    """Return the name and the objects of a project for a user who has no fleet."""
+    project = compose.read_project(_warn)
     supply = ImageSupply(project, None, options)
     supply.build(compose)
     images = supply.choose_images([], None)
     translation = translate_project(project, images, Target(hosts.added))
-    return replace(translation, notes=[*translation.notes, *_note_images(images, supply, options, project)])
+    message = f"The NetworkPolicies assume the pod CIDR {DEFAULT_POD_CIDR}. Replace it if your cluster has another."
+    notes = [*translation.notes, *supply.list_notes(images), Note("default-pod-cidr", "", message)]
+    return project.name, replace(translation, notes=notes)
+
+
+def _warn(message: str) -> None:
+    print_err(f"Warning: {message}")
 
 
 class Deployment:
-    """One run of `fairlead deploy` against a cluster."""
+    """One run of `fairlead deploy` against a cluster. `is_named` is whether `-p` selected the project."""
 
-    def __init__(self, session: Session, project: Project, hosts: HostChanges, image_options: ImageOptions) -> None:
+    def __init__(
+        self, session: Session, compose: Compose, is_named: bool, hosts: HostChanges, image_options: ImageOptions
+    ) -> None:
         self._session = session
-        self._project = project
+        self._compose = compose
+        self._is_named = is_named
         self._hosts = hosts
-        self._image_options = image_options
-        self._namespace = session.open_namespace(choose_namespace(project.name))
-        self._registry = ProjectRegistry(session, self._namespace.name)
-        self._supply = ImageSupply(project, self._registry, image_options)
-        self._limits = replace(read_limits(self._namespace), uses_containerd=not self._registry.pull_prefix)
+        self._namespace = session.open_namespace(choose_namespace(compose.read_name()))
         self._history = History(self._namespace)
+        self._recalled = self._history.inputs
+        self._project = compose.recall(self._recalled).read_project(_warn)
+        self._registry = ProjectRegistry(session, self._namespace.name)
+        self._supply = ImageSupply(self._project, self._registry, image_options)
+        facts = read_network_facts(session, self._namespace)
+        self._target = replace(
+            read_limits(self._namespace),
+            uses_containerd=not self._registry.pull_prefix,
+            is_tenant=facts.is_tenant,
+            networks=facts.networks,
+        )
 
-    def prepare(self, compose: Compose) -> tuple[ProjectRelease, Sequence[Note]]:
-        """Build the images, and return the release without changing the cluster. Refusals come before the build."""
+    @property
+    def name(self) -> str:
+        return self._namespace.name
+
+    def prepare(self) -> Draft:
+        """Build the images, and return the release without changing the cluster. Most refusals precede the build."""
+        is_new = not (self._is_named or self._history.releases)
+        for other in find_projects(self._session, self._project.inputs.source) if is_new else ():
+            raise Refused(
+                f"Project {other} comes from this source, but here its name would be {self.name}. Nothing was changed.",
+                f"Add `-p {other}` to update it, or `-p {self.name}` to create a separate project.",
+                reason=Reason.RELEASE_REJECTED,
+            )
         self._draft_release(list_unknown_images(self._project))
-        self._supply.build(compose)
+        self._supply.build(self._compose)
         return self._draft_release(self._choose_images())
 
-    def run(self, compose: Compose, options: ReleaseOptions) -> None:
+    def run(self, options: ReleaseOptions) -> None:
         """Deploy the project, or preview that. Raises `FairleadError`."""
-        draft, notes = self.prepare(compose)
+        draft = self.prepare()
         if options.is_dry_run:
-            Releaser(self._session, self._namespace, self._history, options).release(draft, notes)
+            self._release(self._namespace, draft, options)
             return
         with suppress(_ImageQuotaFullError):
-            self._push(draft.images)
+            self._push(draft.release.images)
         ensure_namespace(self._session, self._namespace)
         with lock_project(self._namespace, self._session.user) as namespace:
             self._history = History(namespace)
-            draft, notes = self._draft_release(self._push_within_quota())
-            if Releaser(self._session, namespace, self._history, options).release(draft, notes):
+            self._check_selection()
+            if self._release(namespace, self._draft_release(self._push_within_quota()), options):
                 self._registry.delete_unused(self._history.list_images(), SPARE_IMAGES)
+
+    def _check_selection(self) -> None:
+        """Raise `Refused` if a release has selected other files since this command read the project."""
+        latest = self._history.inputs
+        known = (item.selection for item in (self._recalled, self._project.inputs) if item)
+        if latest and latest.selection not in known:
+            raise Refused(
+                f"Another release has changed the files or profiles of project {self.name}. Nothing was changed.",
+                "Run the command again.",
+                reason=Reason.PROJECT_LOCKED,
+            )
 
     def _choose_images(self) -> dict[str, Image]:
         return self._supply.choose_images(self._history.releases, self._history.current)
@@ -153,32 +198,50 @@ class Deployment:
                 print_err(f"Warning: The image quota is full. Deleting release {deployed[0].number} from the history.")
                 self._history.trim(len(deployed) - 1)
 
-    def _draft_release(self, images: Mapping[str, Image]) -> tuple[ProjectRelease, Sequence[Note]]:
+    def _draft_release(self, images: Mapping[str, Image]) -> Draft:
+        """Translate the project for the present history. Raises `Invalid` or `Refused`."""
         history = self._history
         hosts = self._hosts.apply(history.latest.hosts if history.latest else {})
-        port_names = read_port_names(history.current.objects if history.current else ())
-        target = replace(self._limits, hosts=hosts, salt=history.salt, port_names=port_names)
-        translation = translate_project(self._project, images, target)
-        notes = [*translation.notes, *_note_images(images, self._supply, self._image_options, self._project)]
-        replaced = history.current.first_number if history.current else 0
-        return ProjectRelease(0, translation.stages, images, hosts, history.salt, replaced=replaced), notes
+        draft = draft_release(history, self._project, images, replace(self._target, hosts=hosts))
+        return replace(draft, notes=[*draft.notes, *self._supply.list_notes(images)])
+
+    def _release(self, namespace: Namespace, draft: Draft, options: ReleaseOptions) -> bool:
+        objects = list(draft.release.objects)
+        risks = [] if self._history.current else find_copied_secrets(self._session, namespace.name, objects)
+        if message := check_source(self._history.inputs or Inputs(), self._project.inputs, self._is_named):
+            risks.append(message)
+        draft = replace(draft, risks=[*draft.risks, *risks])
+        observed = observe_settled(namespace, self._history)
+        return Releaser(self._session, namespace, self._history, options).release(draft, observed)
+
+
+def draft_release(history: History, project: Project, images: Mapping[str, Image], target: Target) -> Draft:
+    """Return the next release of a project. Raises `Invalid`."""
+    current = history.current
+    running = list(current.objects) if current else []
+    templates = {get_name(item): get_pod_template(item) for item in running if item["kind"] == "Deployment"}
+    target = replace(target, salt=history.salt, port_names=read_port_names(running), templates=templates)
+    translation = translate_project(project, images, target)
+    replaced = current.first_number if current else 0
+    release = ProjectRelease(
+        0, translation.stages, images, target.hosts, history.salt, project.inputs, replaced=replaced
+    )
+    risks = list(_describe_local_images(images, current.images if current else {}))
+    if lost := list_lost_variables(current.inputs if current else Inputs(), project):
+        risks.append(f"These variables are now unset or empty: {', '.join(lost)}.")
+    return Draft(release, translation.notes, risks, project.read_files)
+
+
+def _describe_local_images(images: Mapping[str, Image], deployed: Mapping[str, Image]) -> Iterator[str]:
+    """Yield a warning for each image that only this machine has, and that replaces a pulled or built image."""
+    for name, image in images.items():
+        old = deployed.get(name)
+        if image.is_local_only and old and old.is_local_only is False and old.key != image.key:
+            yield (
+                f"{name} gets a {image.source} that was built or loaded on this machine, and can be older than the "
+                f"deployed image. To use the registry's image, run `docker pull {image.source}`."
+            )
 
 
 class _ImageQuotaFullError(FairleadError):
     pass
-
-
-def _note_images(
-    images: Mapping[str, Image], supply: ImageSupply, options: ImageOptions, project: Project
-) -> Iterator[Note]:
-    for service, image in images.items():
-        if image.source in supply.kept_sources:
-            message = f"It keeps the deployed {image.source}. `--pull` updates it."
-            yield Note("image-kept", service, message)
-        elif not image.key:
-            message = "This machine does not have its image, so its ports, volumes and health check are unknown."
-            yield Note("image-unknown", service, f"{message} `--build` obtains it.")
-        elif not options.builds and project.services[service].get("build"):
-            yield Note("image-not-built", service, "Its image is from the last build. `--build` builds it again.")
-        if project.services[service].get("build") and image.reference == image.source and not options.pulls_missing:
-            yield Note("image-not-pushed", service, f"Manifests require `fairlead images push {image.source}`.")

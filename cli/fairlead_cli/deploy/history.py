@@ -1,8 +1,8 @@
-"""Stores a project's latest releases in its namespace, one Secret for each.
+"""Stores a project's latest releases in its namespace, one immutable Secret for each.
 
-A record is written as `unfinished` before a release changes anything, and is updated with the outcome. The newest
-`deployed` record is therefore the release to return to, even after a killed command. A record names its Secrets
-without their data. They stay for as long as the record does.
+A record is written before its release changes anything, and a label gets the outcome later. The newest `deployed`
+record is therefore the release to return to, even after a killed command. A record names its Secrets without their
+data. They stay for as long as the record does.
 """
 
 from __future__ import annotations
@@ -14,108 +14,69 @@ import re
 import secrets
 import time
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, fields, replace
-from enum import StrEnum
+from collections.abc import Mapping
+from dataclasses import asdict, fields, replace
 from typing import Any
 
-from fairlead_cli.deploy.session import Namespace
-from fairlead_cli.deploy.translation.inputs import Document, Image
-from fairlead_cli.deploy.translation.objects import MANAGED, build_object, get_name
-from fairlead_cli.deploy.translation.translate import Stages
+from fairlead_cli.deploy.decisions.format_1 import add_roles
+from fairlead_cli.deploy.decisions.releases import (
+    CLAIM,
+    PRUNED_KINDS,
+    ProjectRelease,
+    Releases,
+    ReleaseState,
+    strip_data,
+)
+from fairlead_cli.deploy.session import Namespace, Session
+from fairlead_cli.deploy.translation.inputs import Document, Image, Inputs
+from fairlead_cli.deploy.translation.objects import MANAGED, build_object, compute_hash, get_label, get_name
+from fairlead_cli.deploy.translation.writers import add_labels
 from fairlead_wire.errors import Refused
 
-RECORD_FORMAT = 1
+RECORD_FORMAT = 2
 RECORD_LABEL = "fairlead.dev/release"
+STATE_LABEL = "fairlead.dev/state"
 KEPT_RELEASES = 5
 """Applies separately to the deployed releases and the others, so that failures never displace a working release."""
 IMAGE_HOLDER = "fairlead-release-images"
 """A ReplicaSet without pods. Image retention keeps the images in its template."""
+_SOURCE_LABEL = "fairlead.dev/source"
 _OBJECT_NAME = re.compile(r"[a-z0-9][a-z0-9.-]*")
-_KINDS_WITH_SPEC = ("PersistentVolumeClaim", "Service", "Deployment", "Job", "CronJob", "Ingress")
+_KINDS_WITH_SPEC = (*PRUNED_KINDS, CLAIM, "Job")
 
 
-class ReleaseState(StrEnum):
-    """The outcome of a release."""
-
-    UNFINISHED = "unfinished"
-    DEPLOYED = "deployed"
-    FAILED = "failed"
-
-
-@dataclass(frozen=True)
-class ProjectRelease:
-    """One release of a project.
-
-    `hosts` and `salt` are those of `Target`, and pass on to the next release. A rollback has an `origin`: the number of
-    the release that first had its content. `replaced` is such a number for the content that ran before this content.
-    """
-
-    number: int
-    stages: Stages
-    images: Mapping[str, Image]
-    hosts: Mapping[str, str]
-    salt: str = field(repr=False)
-    user: str = ""
-    description: str = ""
-    origin: int = 0
-    replaced: int = 0
-    state: ReleaseState = ReleaseState.UNFINISHED
-    created_at: float = field(default_factory=time.time)
-
-    @property
-    def first_number(self) -> int:
-        return self.origin or self.number
-
-    @property
-    def objects(self) -> Iterator[Document]:
-        return (document for stage in self.stages for document in stage)
-
-
-def strip_secret_data(stages: Stages) -> list[list[Document]]:
-    """Return the stages as a record has them."""
-    return [[{key: value for key, value in item.items() if key != "data"} for item in stage] for stage in stages]
-
-
-class History:
-    """The records of one project, oldest first."""
+class History(Releases):
+    """The records in a project's namespace."""
 
     def __init__(self, namespace: Namespace) -> None:
-        self._namespace = namespace
         stored = namespace.list_objects("Secret", f"{MANAGED},{RECORD_LABEL}")
-        self.releases = sorted(map(_decode_record, stored), key=lambda release: release.number)
+        super().__init__(sorted(map(_decode_record, stored), key=lambda release: release.number))
+        self._namespace = namespace
         self.salt = self.releases[-1].salt if self.releases else secrets.token_hex(16)
 
-    @property
-    def deployed(self) -> Sequence[ProjectRelease]:
-        return [release for release in self.releases if release.state is ReleaseState.DEPLOYED]
+    def begin(self, release: ProjectRelease) -> None:
+        """Record a release as unfinished, unless it continues an interrupted one."""
+        if self.latest is None or self.latest.number != release.number:
+            stages = [list(map(strip_data, stage)) for stage in release.stages]
+            release = replace(release, stages=stages, state=ReleaseState.UNFINISHED, created_at=time.time())
+            self._namespace.apply(_encode_record(self._namespace.name, release))
+            self.releases.append(release)
+        self._hold_images()
 
-    @property
-    def current(self) -> ProjectRelease | None:
-        """The newest release that became ready."""
-        return self.deployed[-1] if self.deployed else None
-
-    @property
-    def latest(self) -> ProjectRelease | None:
-        return self.releases[-1] if self.releases else None
-
-    def list_images(self) -> set[str]:
-        """Return the images that a rollback, or a repetition of the latest release, can need."""
-        releases = (*self.deployed, *self.releases[-1:])
-        return {image.reference for release in releases for image in release.images.values()}
-
-    def save(self, release: ProjectRelease) -> None:
-        """Add or replace a record."""
-        release = replace(release, stages=strip_secret_data(release.stages))
-        self._namespace.apply(_encode_record(self._namespace.name, release))
-        others = (item for item in self.releases if item.number != release.number)
-        self.releases = sorted((*others, release), key=lambda item: item.number)
+    def finish(self, release: ProjectRelease, state: ReleaseState) -> None:
+        """Record the outcome of a release."""
+        self._namespace.patch("Secret", _name_record(release), {"metadata": {"labels": {STATE_LABEL: state.value}}})
+        self.releases = [
+            replace(item, state=state) if item.number == release.number else item for item in self.releases
+        ]
         self._hold_images()
 
     def trim(self, kept: int = KEPT_RELEASES) -> None:
         """Delete the oldest records."""
         others = [release for release in self.releases if release.state is not ReleaseState.DEPLOYED]
-        expired = [*self.deployed[:-kept], *others[:-KEPT_RELEASES]]
+        # Only its record allows a later release to delete the objects of an unfinished one.
+        needed = self.active if self.is_interrupted else ()
+        expired = [item for item in (*self.deployed[:-kept], *others[:-KEPT_RELEASES]) if item not in needed]
         for release in expired:
             self._namespace.delete("Secret", _name_record(release))
             self.releases.remove(release)
@@ -132,7 +93,17 @@ class History:
         holder = build_object("ReplicaSet", self._namespace.name, IMAGE_HOLDER, spec=spec)
         # Users who cannot read Secrets get the number from this label.
         holder["metadata"]["labels"][RECORD_LABEL] = str(self.current.number if self.current else "")
+        holder["metadata"]["labels"][_SOURCE_LABEL] = compute_hash((self.inputs or Inputs()).source)
         self._namespace.apply(holder)
+
+
+def find_projects(session: Session, source: str) -> list[str]:
+    """Return the projects that a user can see, and whose latest release came from this source."""
+    scopes = (Namespace(session.api, name) for name in session.own_namespaces or [""])
+    selector = f"{MANAGED},{_SOURCE_LABEL}={compute_hash(source)}"
+    return sorted(
+        item["metadata"]["namespace"] for scope in scopes for item in scope.list_objects("ReplicaSet", selector)
+    )
 
 
 def _name_record(release: ProjectRelease) -> str:
@@ -141,23 +112,22 @@ def _name_record(release: ProjectRelease) -> str:
 
 def _encode_record(namespace: str, release: ProjectRelease) -> Document:
     content = gzip.compress(json.dumps({"format": RECORD_FORMAT, **asdict(release)}).encode())
-    record = build_object(
-        "Secret", namespace, _name_record(release), data={"release": base64.b64encode(content).decode()}
-    )
-    record["metadata"]["labels"][RECORD_LABEL] = str(release.number)
-    return record
+    data = {"release": base64.b64encode(content).decode()}
+    record = build_object("Secret", namespace, _name_record(release), immutable=True, data=data)
+    return add_labels(record, {RECORD_LABEL: str(release.number)})
 
 
 def _decode_record(record: Document) -> ProjectRelease:
     try:
         stored = json.loads(gzip.decompress(base64.b64decode(record["data"]["release"])))
-        if stored["format"] == RECORD_FORMAT and all(
-            _is_ordinary(item) for stage in stored["stages"] for item in stage
-        ):
-            images = {service: Image(**_select_fields(Image, image)) for service, image in stored["images"].items()}
+        is_ordinary = all(_is_ordinary(item) for stage in stored["stages"] for item in stage)
+        if stored["format"] in (1, RECORD_FORMAT) and is_ordinary:
             values = _select_fields(ProjectRelease, stored)
-            values.update(images=images, state=ReleaseState(stored["state"]))
-            return ProjectRelease(**values)
+            values["images"] = {name: Image(**_select_fields(Image, item)) for name, item in stored["images"].items()}
+            values["inputs"] = Inputs.from_json(stored.get("inputs", {}))
+            values["state"] = ReleaseState(get_label(record, STATE_LABEL) or stored["state"])
+            release = ProjectRelease(**values)
+            return add_roles(release) if stored["format"] == 1 else release
     except (LookupError, AttributeError, TypeError, ValueError, OSError, EOFError, zlib.error):
         pass
     raise Refused(

@@ -1,31 +1,30 @@
-"""Finds out what a release will change, through dry runs of the requests that will apply it.
+"""Observes a project's namespace, and tries a release through dry runs of the requests that will apply it.
 
 A dry run also passes through the cluster's admission policies, so most rejections come before the first change.
 """
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
 
-from fairlead_cli.deploy.changes import (
-    Action,
-    Change,
+from fairlead_cli.deploy.decisions.changes import needs_replacement
+from fairlead_cli.deploy.decisions.releases import (
+    CLAIM,
+    PRUNED_KINDS,
     ObjectKey,
-    describe_creation,
-    describe_object,
-    describe_removal,
-    describe_update,
+    Observation,
     get_key,
-    needs_replacement,
+    index_objects,
+    is_managed,
 )
 from fairlead_cli.deploy.session import Namespace, Session
+from fairlead_cli.deploy.traffic import read_tenancy
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import (
     INCOMPLETE_ANNOTATION,
-    MANAGER,
-    MANAGER_LABEL,
     PLACEMENT_LABEL,
     build_object,
     get_label,
@@ -35,40 +34,31 @@ from fairlead_cli.deploy.translation.objects import (
 )
 from fairlead_cli.kubeconfigs.api_client import ApiError
 from fairlead_wire.errors import Problem, Refused
-from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_list
 from fairlead_wire.protocol import acme
+from fairlead_wire.protocol.holding import CAPABILITY_ANNOTATION
 from fairlead_wire.reasons import Reason
 
-CLAIM = "PersistentVolumeClaim"
-PRUNED_KINDS = ("Ingress", "CronJob", "Deployment", "Service")
-"""In the order of their deletion. Volumes are never deleted, and Secrets stay for rollbacks."""
 QUOTA_ADVICE = "Request less, or ask a fleet admin to raise the tenant's `memory`, `cpu`, `storage` or `pods`"
 _PASSING_POD_REJECTIONS = ("exceeded quota", "serviceaccount")
 """An old pod can free its quota first, and a new namespace gets its ServiceAccount within a moment."""
 
 
-def read_live_objects(namespace: Namespace) -> dict[ObjectKey, Document]:
-    """Return the objects with which a release can collide, and the project's Secrets."""
+def observe(namespace: Namespace) -> Observation:
+    """Return the live objects of a project."""
     objects = [item for kind in (*PRUNED_KINDS, CLAIM) for item in namespace.list_objects(kind, "")]
-    return {get_key(item): item for item in (*objects, *namespace.list_objects("Secret"))}
+    objects += (item for kind in ("Secret", "Pod") for item in namespace.list_objects(kind))
+    can_hold = any(CAPABILITY_ANNOTATION in get_annotations(item) for item in _list_ingress_classes(namespace))
+    return Observation(index_objects(objects), time.time(), can_hold=can_hold, tenancy=read_tenancy(namespace))
 
 
-def is_managed(document: Document) -> bool:
-    """Return whether `fairlead deploy` created an object."""
-    return get_label(document, MANAGER_LABEL) == MANAGER
-
-
-def plan_changes(session: Session, namespace: Namespace, objects: Sequence[Document]) -> list[Change]:
-    """Return a change for each object of a release, and for each that it drops. Raises `Refused`."""
-    live = read_live_objects(namespace)
-    problems = [*_check_hostnames(session, namespace, objects), *_check_claims(namespace.name, objects, live)]
-    changes = []
-    for desired in (item for item in objects if not get_label(item, PLACEMENT_LABEL)):
-        try:
-            changes.append(_plan_object(namespace, desired, live.get(get_key(desired))))
-        except ApiError as error:
-            advice = f". {QUOTA_ADVICE}" if "exceeded quota" in error.cause else ""
-            problems.append(Problem(" ".join(get_key(desired)), f"{error.cause}{advice}."))
+def try_release(session: Session, namespace: Namespace, objects: Sequence[Document], seen: Observation) -> Observation:
+    """Return the observation with the results of the dry runs. Raises `Refused` if the cluster rejects an object."""
+    problems = [*_check_hostnames(session, namespace, objects), *_check_claims(namespace.name, objects, seen.live)]
+    seen, rejections = try_objects(namespace, objects, seen)
+    for key, cause in rejections.items():
+        advice = f". {QUOTA_ADVICE}" if "exceeded quota" in cause else ""
+        problems.append(Problem(" ".join(key), f"{cause}{advice}."))
     if problems:
         raise Refused(
             "The cluster does not accept this release. Nothing was changed.",
@@ -76,39 +66,42 @@ def plan_changes(session: Session, namespace: Namespace, objects: Sequence[Docum
             problems,
             Reason.RELEASE_REJECTED,
         )
-    used = {
-        *map(get_key, objects),
-        *((CLAIM, name) for item in objects for name in list_claims(get_pod_template(item))),
-    }
-    dropped = (item for key, item in live.items() if key not in used and key[0] != "Secret" and is_managed(item))
-    return [*changes, *map(describe_removal, dropped)]
+    return seen
 
 
-def _plan_object(namespace: Namespace, desired: Document, live: Document | None) -> Change:
+def try_objects(
+    namespace: Namespace, objects: Sequence[Document], seen: Observation
+) -> tuple[Observation, dict[ObjectKey, str]]:
+    """Return the observation with the results of the dry runs, and the cause of each rejection."""
+    accepted = {}
+    rejections = {}
+    for desired in (item for item in objects if not get_label(item, PLACEMENT_LABEL)):
+        try:
+            accepted[get_key(desired)] = _try_change(namespace, desired, seen.live.get(get_key(desired)))
+        except ApiError as error:
+            rejections[get_key(desired)] = error.cause
+    return replace(seen, accepted=accepted), rejections
+
+
+def _try_change(namespace: Namespace, desired: Document, live: Document | None) -> Document:
     kind = desired["kind"]
     if live and "deletionTimestamp" in live["metadata"]:
         raise ApiError(HTTPStatus.CONFLICT, "it is being deleted")
-    if live and kind in (CLAIM, "Secret"):  # A claim cannot change, and a Secret's name identifies its data.
-        return describe_object(Action.KEEP, desired, _compare_sizes(desired, live))
+    if live and kind in (CLAIM, "Secret"):
+        return live
     if live and not is_managed(live):
         raise ApiError(HTTPStatus.CONFLICT, "it exists, but is not from `fairlead deploy`. Delete it, or rename one")
     if kind == "Secret" and "data" not in desired:
         raise ApiError(HTTPStatus.NOT_FOUND, "it was deleted. Deploy that version from its source instead")
-    if live and needs_replacement(desired, live):
-        return describe_object(Action.REPLACE, desired, "address")
-    if kind == "Job":
+    is_recreated = kind == "Job" or (live and needs_replacement(desired, live))
+    accepted = desired if is_recreated else _try_object(namespace, desired)
+    if get_pod_template(desired) and (live is None or accepted["spec"] != live["spec"]):
         _try_pod(namespace, desired)
-        return describe_object(Action.RUN, desired)
-    applied = _try_object(namespace, desired)
-    change = describe_update(applied, live) if live else describe_creation(desired)
-    if change.has_effect and get_pod_template(desired):
-        _try_pod(namespace, desired)
-    return change
+    return accepted
 
 
-def _compare_sizes(desired: Document, live: Document) -> str:
-    wanted, size = (get_field(item, "spec", "resources", "requests", "storage") for item in (desired, live))
-    return "" if wanted == size else f"keeps its size of {size}"
+def _list_ingress_classes(namespace: Namespace) -> list[Document]:
+    return get_list(namespace.api.get("/apis/networking.k8s.io/v1/ingressclasses"), "items")
 
 
 def _try_object(namespace: Namespace, document: Document) -> Document:
@@ -138,7 +131,7 @@ def _check_claims(project: str, objects: Sequence[Document], live: Mapping[Objec
     for name in sorted({name for item in workloads for name in list_claims(get_pod_template(item))}):
         command = f"fairlead app copy DIRECTORY {name} -p {project}"
         if name in needed and (CLAIM, name) not in available:
-            advice = f"Create it with `{command}`, or remove `external`."
+            advice = f"Create it with `{command} --create`, or remove `external`."
             yield Problem(f"volume {name}", f"This external volume does not exist. {advice}")
         elif INCOMPLETE_ANNOTATION in get_annotations(live.get((CLAIM, name))):
             advice = (
@@ -153,7 +146,7 @@ def _check_hostnames(session: Session, namespace: Namespace, objects: Sequence[D
     wanted = {host for item in objects if item["kind"] == "Ingress" for host in list_hostnames(item)}
     if not wanted:
         return
-    if not get_list(namespace.api.get("/apis/networking.k8s.io/v1/ingressclasses"), "items"):
+    if not _list_ingress_classes(namespace):
         advice = "A fleet admin must set `addons.ingress: {hostPorts: true}` in the cluster spec."
         yield Problem(", ".join(sorted(wanted)), f"The cluster has no ingress. {advice}")
     for name in session.own_namespaces or [""]:

@@ -2,60 +2,69 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
-from fairlead_cli.deploy.changes import Action, Change
-from fairlead_cli.deploy.rollout import FailedRelease
+from fairlead_cli.deploy.decisions.changes import Action, Step, Undo, build_step, format_name
+from fairlead_cli.deploy.rollout import Outcome
 from fairlead_cli.deploy.translation.findings import Note
-from fairlead_cli.deploy.waiting import JOB_RUNNING
+from fairlead_cli.deploy.waiting import WorkloadFailure
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.reasons import Reason
 
 _NOUNS = {
-    "Deployment": "service",
-    "Job": "one-time service",
-    "CronJob": "scheduled service",
+    "Deployment": "app",
+    "CronJob": "cron",
     "PersistentVolumeClaim": "volume",
     "Ingress": "hostname",
     "Service": "DNS name",
+    "isolation": "isolation",
+}
+_UNDO_TEXTS = {
+    Undo.RESTORE: "restored",
+    Undo.REMOVE: "removed",
+    Undo.KEEP: "not undone",
+    Undo.KEEP_IMAGE: "keeps the new image once it has started",
 }
 
 
-def format_preview(changes: Sequence[Change], notes: Sequence[Note]) -> str:
-    """Format the changes in Compose's terms, then the notes, then what users will notice."""
-    changed_services = {
-        change.service for change in changes if change.has_effect and change.kind in ("Deployment", "Ingress")
-    }
-    rows = []
-    for kind, noun in _NOUNS.items():
-        for change in (change for change in changes if change.kind == kind):
-            is_implied = kind == "Service" and (not change.has_effect or change.service in changed_services)
-            if not is_implied:
-                rows.append((change.action.value, noun, _format_name(change), change.details))
-    warnings = "\n".join(f"Warning: {change.warning}" for change in changes if change.warning)
+def format_preview(steps: Sequence[Step], notes: Sequence[Note], warnings: Sequence[str]) -> str:
+    """Format the steps in Compose's terms, then the notes, then what users will notice."""
+    policies = [step for step in steps if step.is_change and step.kind == "NetworkPolicy"]
+    isolation = [replace(step, kind="isolation", name="networks") for step in policies[:1]]
+    rows = list(_list_rows([*isolation, *steps]))
     sections = (
-        format_table(("ACTION", "KIND", "NAME", "DETAILS"), rows) if rows else "",
+        format_table(("ACTION", "KIND", "NAME", "DETAILS", "IF THE RELEASE FAILS"), rows) if rows else "",
         format_notes(notes),
-        warnings,
+        "\n".join(f"Warning: {warning}" for warning in warnings),
     )
     return "\n\n".join(filter(None, sections))
 
 
-def summarize_changes(changes: Sequence[Change]) -> str:
+def _list_rows(steps: Sequence[Step]) -> Iterator[tuple[str, ...]]:
+    """Yield the rows of the steps, except for the waits and the objects that a service implies."""
+    changed = {step.service for step in steps if step.is_change and step.kind in ("Deployment", "Ingress")}
+    for step in steps:
+        noun = step.role or _NOUNS.get(step.kind)
+        is_implied = step.kind == "Service" and (not step.is_change or step.service in changed)
+        if step.action is Action.HOLD:
+            yield step.action.value, "requests", step.service, step.details, ""
+        elif step.action is Action.CHECK:
+            for ingress in step.documents:
+                yield step.action.value, "hostname", format_name(build_step(step.action, ingress)), "", ""
+        elif noun and not is_implied:
+            yield step.action.value, noun, format_name(step), step.details, _UNDO_TEXTS.get(step.undo, "")
+
+
+def summarize_steps(steps: Sequence[Step]) -> str:
     """Format the changed services and hostnames in one line, for the history."""
     names: dict[str, list[str]] = {}
-    for change in changes:
-        if change.has_effect and change.kind in ("Deployment", "CronJob", "Ingress"):
-            text = change.details if change.action is Action.UPDATE else f"{change.action.value}d"
-            names.setdefault(text, []).append(_format_name(change))
+    for step in steps:
+        if step.is_change and step.kind in ("Deployment", "CronJob", "Ingress"):
+            text = {Action.CREATE: "created", Action.DELETE: "deleted"}.get(step.action, step.details)
+            names.setdefault(text, []).append(format_name(step))
     return "; ".join(f"{', '.join(items)}: {text}" for text, items in names.items())
-
-
-def _format_name(change: Change) -> str:
-    if change.kind == "Job":
-        return change.service
-    return change.name.removeprefix("site-") if change.kind == "Ingress" else change.name
 
 
 def format_notes(notes: Sequence[Note]) -> str:
@@ -72,19 +81,20 @@ def format_log_lines(service: str, lines: Sequence[str]) -> str:
     return "\n".join((f"Last log lines of {service}:", *(f"  {line}" for line in lines)))
 
 
-def build_release_error(number: int, outcome: FailedRelease) -> FairleadError:
+def build_release_error(number: int, failure: WorkloadFailure, outcome: Outcome, is_unfinished: bool) -> FairleadError:
     """Return the error for a failed release, which states what runs now."""
-    failure = outcome.failure
     sentences = [f"Release {number} failed in {failure.service}: {failure.cause.rstrip('.')}."]
     if second := outcome.undo_failure:
-        sentences.append(f"Release {outcome.restored} was restored, but {second.service} is not ready: {second.cause}.")
+        sentences.append(f"The undo failed in {second.service}: {second.cause.rstrip('.')}.")
+    elif outcome.kept_stores:
+        sentences.append(f"The previous version is running again, as release {outcome.restored}.")
     elif outcome.restored:
         sentences.append(f"Release {outcome.restored} is running again.")
-    elif failure.code == JOB_RUNNING:
-        sentences.append("The release stays unfinished.")
-    else:
+    elif not is_unfinished:
         sentences.append("There is no earlier release, so the started services remain.")
-    if kept := ", ".join(outcome.kept_services):
+    if is_unfinished:
+        sentences.append("The release stays unfinished.")
+    if kept := ", ".join(outcome.kept_stores):
         sentences.append(f"The new image of {kept} stays, because it may have upgraded the files in its volume.")
     if outcome.started_jobs:
         sentences.append(f"The changes that {', '.join(outcome.started_jobs)} made to data were not undone.")

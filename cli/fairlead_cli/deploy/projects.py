@@ -6,13 +6,14 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from fairlead_cli.deploy.changes import get_key
+from fairlead_cli.deploy.decisions.releases import CLAIM, PRUNED_KINDS, get_key
+from fairlead_cli.deploy.decisions.workload_status import is_complete
 from fairlead_cli.deploy.history import IMAGE_HOLDER, RECORD_LABEL
-from fairlead_cli.deploy.planning import CLAIM, PRUNED_KINDS, list_hostnames
+from fairlead_cli.deploy.planning import list_hostnames
 from fairlead_cli.deploy.session import Namespace, Session
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import get_label, get_name
-from fairlead_cli.deploy.waiting import POLL_SECONDS, is_complete
+from fairlead_cli.deploy.waiting import POLL_SECONDS
 from fairlead_cli.render.console import print_err
 
 REMOVAL_SECONDS = 120.0

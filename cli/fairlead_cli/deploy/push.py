@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -25,15 +25,24 @@ from fairlead_wire.images.tenant_names import is_tenant_image
 
 
 def push_image(
-    context: typer.Context, docker: EngineImages, name: str, reference: str, platform: str = ""
+    context: typer.Context,
+    docker: EngineImages,
+    name: str,
+    reference: str,
+    platform: str = "",
+    check: Callable[[archive.Image], None] = lambda _: None,
 ) -> UploadResult:
-    """Export an image from a Docker Engine and upload it to the fleet's registry, showing progress."""
+    """Export an image from a Docker Engine and upload it to the fleet's registry, showing progress.
+
+    `check` gets the exported image before the upload starts, and raises an error to prevent it.
+    """
     with _create_scratch_dir() as scratch, show_progress(EscapingConsole(stderr=True)) as report:
         step = StepReporter("push", report, time.monotonic)
         step.update(f"exporting from {docker.host}")
         image = _export_image(docker, name, scratch, platform)
         if is_tenant_image(reference):
             image = mark_layers_private(image, scratch)
+        check(image)
         manifest = archive.encode_canonical_json(archive.build_manifest(image))
         outgoing = ImageUpload(reference, manifest, (image.config, *image.layers))
         result = run_with_client(context, lambda client: upload_images(client, [outgoing], step))

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from fairlead.api.v1 import images_pb2
 from fairlead_cli.connection.client import Client
 from fairlead_cli.deploy.push import push_image
 from fairlead_cli.deploy.session import Session
 from fairlead_cli.deploy.translation.inputs import Image
+from fairlead_cli.deploy.translation.isolation import TENANT_LABEL
 from fairlead_cli.deploy.translation.objects import get_label, to_object_name
 from fairlead_cli.framework.options import run_with_client
+from fairlead_cli.images import archive
 from fairlead_cli.images.engine import EngineImages
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.images.verification import describe_verification, verify_image
@@ -25,7 +27,6 @@ from fairlead_wire.reasons import Reason
 
 DELETE_TIMEOUT_SECONDS = 120.0
 TAG_PREFIX = "deploy-"
-_TENANT_LABEL = "fairlead.dev/tenant"
 
 
 class ProjectRegistry:
@@ -38,7 +39,7 @@ class ProjectRegistry:
         self._is_member = bool(session.access.tenant)
         self._nodes = [] if self._is_member else get_list(session.api.get("/api/v1/nodes"), "items")
         owner = session.access.tenant or get_label(
-            session.api.get(f"/api/v1/namespaces/{namespace}") or {}, _TENANT_LABEL
+            session.api.get(f"/api/v1/namespaces/{namespace}") or {}, TENANT_LABEL
         )
         self._prefix = f"{format_tenant_prefix(session.access.cluster, owner or namespace)}{namespace}/"
 
@@ -64,13 +65,14 @@ class ProjectRegistry:
         stored = (item for item in self._list_own() if item.reference.endswith(f":{TAG_PREFIX}{image.key}"))
         return next(map(self._format_reference, stored), "")
 
-    def push(self, docker: EngineImages, image: Image) -> str:
-        """Upload an image, wait until the nodes can get it, and return the name by which pods use it."""
+    def push(self, docker: EngineImages, image: Image, check: Callable[[archive.Image], None]) -> str:
+        """Upload an image that passes `check`, wait until the nodes can get it, and return its name for pods."""
         platform = f"linux/{image.architecture}"
         name = "app" if image.built_id else to_object_name(re.split("[:@]", image.source.rpartition("/")[2])[0])
         reference = f"{self._prefix}{name}:{TAG_PREFIX}{image.key}"
         # Another build on this machine can have moved the name.
-        [stored] = push_image(self._session.context, docker, image.built_id or image.source, reference, platform).images
+        local = image.built_id or image.source
+        [stored] = push_image(self._session.context, docker, local, reference, platform, check).images
         self._listing.images.append(stored)
         self.verify(stored.reference, platform)
         return self._format_reference(stored)

@@ -7,30 +7,33 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from fairlead_cli.deploy.changes import Action, Change, guard_rollback
 from fairlead_cli.deploy.cron_suspension import resume_cron_jobs
-from fairlead_cli.deploy.history import History, ProjectRelease, ReleaseState, strip_secret_data
-from fairlead_cli.deploy.planning import plan_changes
+from fairlead_cli.deploy.decisions.changes import CHANGING_ACTIONS, Action, Step, list_sites
+from fairlead_cli.deploy.decisions.releases import Observation, ProjectRelease
+from fairlead_cli.deploy.decisions.steps import plan_steps
+from fairlead_cli.deploy.decisions.stores import find_data_images, list_downgrades
+from fairlead_cli.deploy.history import History
+from fairlead_cli.deploy.planning import try_release
 from fairlead_cli.deploy.preview import (
     build_release_error,
     format_log_lines,
     format_notes,
     format_preview,
-    summarize_changes,
+    summarize_steps,
 )
-from fairlead_cli.deploy.rollback import DOWNGRADE
-from fairlead_cli.deploy.rollout import FailedRelease, Rollout
+from fairlead_cli.deploy.rollout import Outcome, Rollout
 from fairlead_cli.deploy.session import Namespace, Session
-from fairlead_cli.deploy.site_checks import check_sites
+from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult
+from fairlead_cli.deploy.traffic import review_traffic
 from fairlead_cli.deploy.translation.findings import Note
-from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label, get_name
 from fairlead_cli.deploy.waiting import Waiter, WorkloadFailure
 from fairlead_cli.framework.output import OutputFormat, choose_writer, print_document
 from fairlead_cli.framework.prompts import confirm_on_terminal, require_consent
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import FairleadError
-from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.reasons import Reason
+
+_OBJECT_ACTIONS = (*CHANGING_ACTIONS, Action.RUN, Action.KEEP, Action.RETAIN)
 
 
 @dataclass(frozen=True)
@@ -41,6 +44,19 @@ class ReleaseOptions:
     yes: bool
     is_dry_run: bool
     output: OutputFormat
+
+
+@dataclass(frozen=True)
+class Draft:
+    """A release whose number is not set yet, with what its preview shows beside the steps.
+
+    Each of the `risks` is a warning that even a script must confirm. `read_files` has the files that define it.
+    """
+
+    release: ProjectRelease
+    notes: Sequence[Note]
+    risks: Sequence[str] = ()
+    read_files: Sequence[str] = ()
 
 
 class Releaser:
@@ -54,121 +70,131 @@ class Releaser:
         self._write = choose_writer(options.output)
         self._result: dict[str, Any] = {"project": namespace.name, "cluster": session.access.cluster}
 
-    def release(self, draft: ProjectRelease, notes: Sequence[Note]) -> bool:
-        """Apply a release whose number is not set yet. Return whether it changed anything. Raises `FairleadError`."""
-        changes = self._plan(draft, notes)
-        current = self._find_equal_release(draft, changes)
-        if current:
-            changes = [
-                replace(change, action=Action.KEEP) if change.action is Action.RUN else change for change in changes
-            ]
-        description = draft.description or summarize_changes(changes)
-        number = self._choose_number(draft)
-        release = current or replace(draft, number=number, user=self._session.user, description=description)
-        self._result |= {
-            "release": release.number,
-            "changes": list(map(asdict, changes)),
-            "notes": list(map(asdict, notes)),
-        }
-        heading = f"Release {release.number} of {self._namespace.name} in cluster {self._session.access.cluster}"
-        if current is None or self._options.is_dry_run:
-            self._write(f"{heading}:\n\n{format_preview(changes, notes)}\n")
-        elif image_notes := [note for note in notes if note.code.startswith("image-")]:
-            self._write(format_notes(image_notes))
+    def release(self, draft: Draft, observed: Observation) -> bool:
+        """Preview and apply a release. Return whether it changed anything. Raises `FairleadError`."""
+        release = replace(draft.release, stages=to_plain_values(draft.release.stages))
+        release = replace(release, data_images=find_data_images(self._history, observed))
+        objects = list(release.objects)
+        observed = try_release(self._session, self._namespace, objects, observed)
+        steps = plan_steps(self._history, release, observed)
+        current = self._find_equal_release(release, steps)
+        traffic = review_traffic(self._namespace, objects, observed.tenancy.is_tenant)
+        risks = [] if current else [*draft.risks, *list_downgrades(release, self._history), *traffic.warnings]
+        description = release.description or summarize_steps(steps)
+        number = self._choose_number(release)
+        release = current or replace(release, number=number, user=self._session.user, description=description)
+        draft = Draft(release, [*draft.notes, *traffic.notes], risks, draft.read_files)
+        self._show_preview(draft, steps, is_unchanged=current is not None)
         if self._options.is_dry_run:
             self._write("This was a dry run. Nothing was changed.")
             self._print_result("planned")
         elif current:
-            self._check_unchanged(current)
+            self._check_unchanged(current, steps)
         else:
-            self._roll_out(release, changes)
+            self._confirm(risks, steps)
+            self._roll_out(release, steps)
         return not (self._options.is_dry_run or current)
 
-    def _plan(self, draft: ProjectRelease, notes: Sequence[Note]) -> list[Change]:
-        changes = plan_changes(self._session, self._namespace, list(draft.objects))
-        downgraded = {note.service for note in notes if note.code == DOWNGRADE}
-        return [guard_rollback(change, downgraded) for change in changes] if draft.origin else changes
+    def _show_preview(self, draft: Draft, steps: Sequence[Step], is_unchanged: bool) -> None:
+        number = draft.release.number
+        warnings = [*(step.warning for step in steps if step.warning), *draft.risks]
+        self._result |= {
+            "release": number,
+            "files": draft.read_files,
+            "changes": [_describe_step(step) for step in steps if step.action in _OBJECT_ACTIONS],
+            "notes": list(map(asdict, draft.notes)),
+            "warnings": warnings,
+        }
+        if self._options.is_dry_run or not is_unchanged:
+            heading = f"Release {number} of {self._namespace.name} in cluster {self._session.access.cluster}"
+            files = f", from {', '.join(draft.read_files)}" if draft.read_files else ""
+            self._write(f"{heading}{files}:\n\n{format_preview(steps, draft.notes, warnings)}\n")
+        elif image_notes := [note for note in draft.notes if note.code.startswith("image-")]:
+            self._write(format_notes(image_notes))
 
-    def _find_equal_release(self, draft: ProjectRelease, changes: Sequence[Change]) -> ProjectRelease | None:
+    def _find_equal_release(self, draft: ProjectRelease, steps: Sequence[Step]) -> ProjectRelease | None:
         """Return the current release if the draft and the cluster both match it."""
         current = self._history.current
-        latest = self._history.latest
-        if current is None or latest is None or latest.state is ReleaseState.UNFINISHED:
+        if current is None or self._history.is_interrupted or any(step.is_change for step in steps):
             return None
-        has_effect = any(change.has_effect and change.action is not Action.RUN for change in changes)
-        return None if has_effect or not _is_equal(draft, current) or latest.hosts != draft.hosts else current
+        has_same_hosts = draft.hosts == self._history.releases[-1].hosts
+        return current if has_same_hosts and draft.has_objects_of(current) and draft.has_inputs_of(current) else None
 
     def _choose_number(self, draft: ProjectRelease) -> int:
         """Return the next number, or that of an interrupted release with the same content."""
         latest = self._history.latest
-        if latest and latest.state is ReleaseState.UNFINISHED and _is_equal(draft, latest):
-            return latest.number
-        return latest.number + 1 if latest else 1
+        if latest is None:
+            return 1
+        is_equal = draft.has_objects_of(latest) and draft.has_inputs_of(latest) and draft.hosts == latest.hosts
+        return latest.number if is_equal and self._history.is_interrupted else latest.number + 1
 
-    def _check_unchanged(self, current: ProjectRelease) -> None:
+    def _confirm(self, risks: Sequence[str], steps: Sequence[Step]) -> None:
+        needs_consent = bool(risks) or any(step.needs_consent for step in steps)
+        if needs_consent and not self._options.yes:
+            require_consent("Continue?")
+        elif any(step.warning for step in steps):
+            confirm_on_terminal("Continue?", self._options.yes)
+
+    def _check_unchanged(self, current: ProjectRelease, steps: Sequence[Step]) -> None:
         deployments = [item for item in current.objects if item["kind"] == "Deployment"]
         try:
             Waiter(self._namespace, self._options.timeout).wait(deployments, is_quiet=True)
         except WorkloadFailure as failure:
-            self._report_failure(failure)
+            self._report_failure(failure, Outcome())
             message = f"Nothing has changed, but {failure.service} is not ready: {failure.cause}."
             raise FairleadError(message, failure.fix, reason=Reason.RELEASE_FAILED) from None
-        self._complete_release(current, [], "unchanged", f"No changes. Release {current.number} is running.")
+        checker = SiteChecker(self._namespace)
+        checker.remember(list_sites(steps))
+        sites = checker.check(list_sites(steps))
+        self._complete_release(current, sites, "unchanged", f"No changes. Release {current.number} is running.")
 
-    def _roll_out(self, release: ProjectRelease, changes: Sequence[Change]) -> None:
-        if any(change.needs_consent for change in changes) and not self._options.yes:
-            require_consent("Continue?")
-        elif any(change.warning for change in changes):
-            confirm_on_terminal("Continue?", self._options.yes)
+    def _roll_out(self, release: ProjectRelease, steps: Sequence[Step]) -> None:
         try:
-            outcome = Rollout(self._namespace, self._history, self._options.timeout).run(release, changes)
+            outcome = Rollout(self._namespace, self._history, self._options.timeout, steps).run(release)
         except (KeyboardInterrupt, FairleadError) as error:
-            if self._history.latest and self._history.latest.state is ReleaseState.UNFINISHED:
+            if self._history.is_interrupted:
                 prefix = "\n" if isinstance(error, KeyboardInterrupt) else ""
                 print_err(
-                    f"{prefix}Release {self._history.latest.number} is unfinished. Run the command again to finish it, "
-                    "or `fairlead app rollback` to undo it."
+                    f"{prefix}Release {self._history.releases[-1].number} is unfinished, so a service may be down. Run "
+                    "the command again to finish it, or `fairlead app rollback` to undo it."
                 )
             raise
-        if outcome:
+        if outcome.failure:
             self._report_failure(outcome.failure, outcome)
-            raise build_release_error(release.number, outcome)
-        new_sites = [change.name for change in changes if change.kind == "Ingress" and change.action is Action.CREATE]
-        self._complete_release(release, new_sites, "deployed", f"Release {release.number} is running.")
+            raise build_release_error(release.number, outcome.failure, outcome, self._history.is_interrupted)
+        self._complete_release(release, outcome.sites, "deployed", f"Release {release.number} is running.")
 
-    def _complete_release(self, release: ProjectRelease, new_sites: Sequence[str], state: str, summary: str) -> None:
+    def _complete_release(self, release: ProjectRelease, sites: Sequence[SiteResult], state: str, summary: str) -> None:
         resume_cron_jobs(self._namespace, self._namespace.list_objects("CronJob"))
-        running = {get_name(item) for item in release.objects if get_field(item, "spec", "replicas")}
-        ingresses = (item for item in release.objects if item["kind"] == "Ingress")
-        served = [item for item in ingresses if get_label(item, SERVICE_LABEL) in running]
-        sites = check_sites(self._namespace, served, new_sites)
         for warning in (warning for site in sites for warning in site.warnings):
             print_err(f"Warning: {warning}")
-        if unserved := [site.url for site in sites if site.is_served is False]:
+        if site := next((item for item in sites if item.failure), None):
             self._print_result("failed", sites=list(map(asdict, sites)))
             raise FairleadError(
-                f"Release {release.number} is running, but the ingress cannot serve {', '.join(unserved)}.",
-                f"Run `fairlead why {unserved[0]}` for the cause, or `fairlead app rollback`.",
+                f"Release {release.number} is running, but {site.url} {site.failure}. The site already failed before "
+                "this command, so nothing was undone.",
+                f"Run `fairlead app logs {site.service}` or `fairlead why {site.url}` for the cause.",
                 reason=Reason.RELEASE_FAILED,
             )
         self._write("\n".join((summary, *(f"  {site.url}" for site in sites))))
         self._print_result(state, sites=list(map(asdict, sites)))
 
-    def _report_failure(self, failure: WorkloadFailure, outcome: FailedRelease | None = None) -> None:
+    def _report_failure(self, failure: WorkloadFailure, outcome: Outcome) -> None:
         if failure.log_lines:
             print_err(format_log_lines(failure.service, failure.log_lines))
-        restored = outcome.restored if outcome and not outcome.undo_failure else None
-        self._print_result("failed", failure=asdict(failure), restored_release=restored or None)
+        restored = None if outcome.undo_failure else outcome.restored or None
+        sites = list(map(asdict, outcome.sites))
+        self._print_result("failed", failure=asdict(failure), restored_release=restored, sites=sites)
 
     def _print_result(self, state: str, **fields: object) -> None:
         defaults: dict[str, object] = {"sites": [], "failure": None, "restored_release": None}
         print_document(self._options.output, to_plain_values({**self._result, "state": state, **defaults, **fields}))
 
 
+def _describe_step(step: Step) -> dict[str, object]:
+    return {key: value for key, value in vars(step).items() if key != "documents"}
+
+
 def to_plain_values(value: object) -> Any:
     """Return a value without enums, tuples and shared objects, which YAML would mark."""
     return json.loads(json.dumps(value))
-
-
-def _is_equal(draft: ProjectRelease, stored: ProjectRelease) -> bool:
-    return bool(to_plain_values(strip_secret_data(draft.stages)) == stored.stages)

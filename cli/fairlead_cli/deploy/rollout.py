@@ -1,241 +1,154 @@
-"""Applies a release stage by stage, and returns to the previous release if a workload fails.
+"""Records a release, runs its steps, and returns to the previous release if one fails.
 
-Every step can be repeated, so the next run finishes a release whose command was interrupted. Until then, Kubernetes
-keeps the site up, because an unready pod never replaces a ready one. A Job is named for its release, so a repeated
-release finds the Job instead of running it again.
+The next run finishes a release whose command was interrupted. Until then, a site whose versions overlap stays up,
+because an unready pod never replaces a ready one. A service that stops first can be down.
 """
 
 from __future__ import annotations
 
-import re
-import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from fairlead_cli.deploy.changes import Action, Change, get_key, needs_replacement
-from fairlead_cli.deploy.history import RECORD_LABEL, History, ProjectRelease, ReleaseState
-from fairlead_cli.deploy.planning import CLAIM, PRUNED_KINDS, QUOTA_ADVICE, is_managed, read_live_objects
-from fairlead_cli.deploy.rollback import adopt_services, list_upgraded_stores
+from fairlead_cli.deploy.decisions.changes import Action, Step, list_sites
+from fairlead_cli.deploy.decisions.releases import Observation, ProjectRelease, ReleaseState, get_key, is_store
+from fairlead_cli.deploy.decisions.rollback import draft_undo
+from fairlead_cli.deploy.decisions.steps import plan_steps
+from fairlead_cli.deploy.decisions.workload_status import has_started
+from fairlead_cli.deploy.executor import Executor
+from fairlead_cli.deploy.history import History
+from fairlead_cli.deploy.jobs import clear_earlier_jobs, delete_jobs_that_wait
+from fairlead_cli.deploy.planning import observe, try_objects
 from fairlead_cli.deploy.session import Namespace
-from fairlead_cli.deploy.translation.inputs import Document
-from fairlead_cli.deploy.translation.objects import (
-    PLACEMENT_LABEL,
-    SERVICE_LABEL,
-    get_label,
-    get_name,
-    get_pod_template,
-    is_one_time_service,
-    list_claims,
-)
-from fairlead_cli.deploy.waiting import (
-    EXITED,
-    JOB_RUNNING,
-    POLL_SECONDS,
-    Waiter,
-    WorkloadFailure,
-    is_complete,
-    select_pods,
-)
-from fairlead_cli.kubeconfigs.api_client import ApiError
+from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult
+from fairlead_cli.deploy.translation.objects import compute_hash, get_name
+from fairlead_cli.deploy.waiting import EXITED, JOB_RUNNING, STILL_RUNNING, STUCK_SECONDS, Waiter, WorkloadFailure
 from fairlead_cli.render.console import print_err
-from fairlead_wire.applications.fields import find_condition
-from fairlead_wire.applications.pod_status import MIN_CRASHES, PodPhase, read_trouble
-from fairlead_wire.errors import Refused
-from fairlead_wire.kubernetes.object_fields import get_controller, get_field, get_list
-from fairlead_wire.reasons import Reason
-
-_JOB_NAME = re.compile(r".+--r[0-9]+")
-"""No service's name has two hyphens in a row."""
 
 
 @dataclass(frozen=True)
-class FailedRelease:
-    """The outcome of a failed release.
+class Outcome:
+    """The result of a release. The fields after `failure` describe its undo.
 
     `restored` is the number of the release that runs again, or 0. `undo_failure` is set if that release is not ready
-    either. `started_jobs` has the one-time services whose effects remain. `kept_services` keep their new version.
+    either. `started_jobs` has the jobs whose effects remain. `kept_stores` keep their new image.
     """
 
-    failure: WorkloadFailure
-    started_jobs: Sequence[str]
+    sites: Sequence[SiteResult] = ()
+    failure: WorkloadFailure | None = None
+    started_jobs: Sequence[str] = ()
     restored: int = 0
     undo_failure: WorkloadFailure | None = None
-    kept_services: Sequence[str] = ()
+    kept_stores: Sequence[str] = ()
+
+
+def observe_settled(namespace: Namespace, history: History, failed_service: str = "") -> Observation:
+    """Observe a project once each store of an unfinished release has started or failed, or after a limited wait.
+
+    A store that started after the observation would get an older image on newer data.
+    """
+    observed = observe(namespace)
+    pods = observed.select("Pod")
+    stores = (item for item in observed.select("Deployment") if get_name(item) != failed_service and is_store(item))
+    starting = [item for item in stores if not has_started(item, pods, observed.now)]
+    if not (history.is_interrupted and starting):
+        return observed
+    for store in starting:
+        with suppress(WorkloadFailure):
+            Waiter(namespace, STUCK_SECONDS).wait([store], is_quiet=True)
+    return observe(namespace)
 
 
 class Rollout:
     """Applies one release to a locked namespace."""
 
-    def __init__(self, namespace: Namespace, history: History, timeout: float) -> None:
+    def __init__(self, namespace: Namespace, history: History, timeout: float, steps: Sequence[Step]) -> None:
         self._namespace = namespace
         self._history = history
-        self._previous = history.current
-        # In a first release, a service without `depends_on` can exit a few times until its database has started.
-        self._waiter = Waiter(namespace, timeout, MIN_CRASHES - 1 if self._previous else MIN_CRASHES)
-        self._started_jobs: list[str] = []
-        # After an interruption, any service can be in the middle of a change.
-        is_interrupted = history.latest is not None and history.latest.state is ReleaseState.UNFINISHED
-        self._settled = list(history.current.objects) if history.current and not is_interrupted else []
+        self._steps = steps
+        self._waiter = Waiter(namespace, timeout, is_first_release=history.current is None)
+        self._checker = SiteChecker(namespace, [step.name for step in steps if step.action is Action.CREATE])
 
-    def run(self, release: ProjectRelease, changes: Sequence[Change]) -> FailedRelease | None:
-        """Apply a release and record its outcome. Return None if it has become ready."""
-        self._clear_earlier_jobs(release)
-        self._history.save(release)
+    def run(self, release: ProjectRelease) -> Outcome:
+        """Apply a release and record its outcome."""
+        clear_earlier_jobs(self._namespace, release, self._waiter.timeout)
+        # After an interruption, the unfinished release itself can have broken a site.
+        if self._history.current and not self._history.is_interrupted:
+            self._checker.remember(list_sites(self._steps))
+        self._history.begin(release)
+        executor = Executor(self._namespace, release, self._waiter, self._checker)
         try:
-            self._apply_stages(release, {change.key for change in changes if change.action is not Action.KEEP})
+            for step in self._steps:
+                executor.run(step)
         except WorkloadFailure as failure:
-            return self._undo(release, failure)
-        self._prune(release)
-        self._history.save(replace(release, state=ReleaseState.DEPLOYED))
+            outcome = self._undo(release, failure)
+            return replace(outcome, sites=executor.sites, failure=failure, started_jobs=executor.started_jobs)
+        self._history.finish(release, ReleaseState.DEPLOYED)
         self._clean_up()
-        return None
+        return Outcome(executor.sites)
 
-    def _apply_stages(self, release: ProjectRelease, changed: set[tuple[str, str]]) -> None:
-        for stage in release.stages:
-            documents = [_name_job(item, release) for item in stage if self._is_needed(item)]
-            # A service that this release does not change must not fail it, but an interrupted change must finish.
-            awaited = [
-                item
-                for item in documents
-                if item["kind"] == "Job"
-                or (item["kind"] == "Deployment" and (get_key(item) in changed or item not in self._settled))
-            ]
-            if awaited:
-                print_err(f"Starting {', '.join(get_label(item, SERVICE_LABEL) for item in awaited)}.")
-            self._apply_objects(item for item in documents if item["kind"] == "Job" or get_key(item) in changed)
-            self._waiter.wait(awaited)
-
-    def _is_needed(self, document: Document) -> bool:
-        if not get_label(document, PLACEMENT_LABEL):
-            return True
-        claims = (self._namespace.get(CLAIM, name) for name in list_claims(get_pod_template(document)))
-        return not all(get_field(claim, "spec", "volumeName") for claim in claims)
-
-    def _apply_objects(self, documents: Iterable[Document]) -> None:
-        for document in documents:
-            kind, name = get_key(document)
-            service = get_label(document, SERVICE_LABEL)
-            live = self._namespace.get(kind, name) if kind in ("Service", "Job") else None
-            try:
-                if live and needs_replacement(document, live):
-                    self._namespace.delete(kind, name)
-                if not (live and kind == "Job"):
-                    self._namespace.apply(document)
-            except ApiError as error:
-                fix = f"{QUOTA_ADVICE}." if "exceeded quota" in error.cause else "Correct that, and deploy again."
-                raise WorkloadFailure(service or name, "object-rejected", error.cause, fix) from None
-            if is_one_time_service(document):
-                self._started_jobs.append(service)
-
-    def _undo(self, release: ProjectRelease, failure: WorkloadFailure) -> FailedRelease:
+    def _undo(self, release: ProjectRelease, failure: WorkloadFailure) -> Outcome:
         """Return to the previous release. A failed first release stays, so that the user can examine it."""
-        outcome = FailedRelease(failure, self._started_jobs)
+        outcome = Outcome()
         if failure.code == JOB_RUNNING:  # An undo could restart its database. The next run waits for the same Job.
             return outcome
-        self._delete_jobs_that_wait()
-        if previous := self._previous:
+        delete_jobs_that_wait(self._namespace)
+        if previous := self._history.current:
             print_err(f"{failure.service} has failed. Returning to release {previous.number}.")
-            kept = list_upgraded_stores(previous, release, self._list_started_services())
-            if kept:
-                previous = adopt_services(previous, release, kept)
-                self._history.save(previous)
-            undo_failure = self._restore(previous)
-            outcome = replace(outcome, restored=previous.number, undo_failure=undo_failure, kept_services=kept)
-        elif failure.code == EXITED:  # It may be a migration, which must not run again and again.
-            self._namespace.delete("Deployment", failure.service)
-        self._history.save(replace(release, state=ReleaseState.FAILED))
+            outcome = self._restore(release, previous, observe_settled(self._namespace, self._history, failure.service))
+        else:
+            own = set(map(get_key, release.objects))
+            self._run_all(
+                release, [step for step in self._steps if step.action is Action.DELETE and step.key not in own]
+            )
+            if failure.code == EXITED:  # It may be a migration, which must not run again and again.
+                self._namespace.delete("Deployment", failure.service)
+            self._history.finish(release, ReleaseState.FAILED)
         self._clean_up()
         return outcome
 
-    def _list_started_services(self) -> Iterator[Document]:
-        """Yield the Deployments that are ready, and those that still start, as a large database may."""
-        pods = self._namespace.list_objects("Pod")
-        for deployment in self._namespace.list_objects("Deployment"):
-            troubles = (read_trouble(pod, time.time()) for pod in select_pods(deployment, pods))
-            is_starting = any(not item or (item.phase is PodPhase.NOT_READY and item.probe) for item in troubles)
-            if is_complete(deployment) or (is_starting and not _has_restarted(deployment, pods)):
-                yield deployment
+    def _restore(self, failed: ProjectRelease, previous: ProjectRelease, observed: Observation) -> Outcome:
+        """Apply the previous release. If a store keeps its new image, the result is a new release."""
+        undo, kept = draft_undo(self._history, previous, observed)
+        observed, rejections = try_objects(self._namespace, list(undo.objects), observed)
+        steps = [step for step in plan_steps(self._history, undo, observed) if step.key not in rejections]
+        if kept:
+            self._history.begin(undo)
+            self._history.finish(failed, ReleaseState.FAILED)
+        failure = self._run_all(undo, steps)
+        for (_, name), cause in rejections.items():
+            failure = failure or WorkloadFailure(name, "object-rejected", cause, "")
+        if kept and not failure:
+            self._history.finish(undo, ReleaseState.DEPLOYED)
+        elif not kept and not (failure and failure.code == STILL_RUNNING):
+            self._history.finish(failed, ReleaseState.FAILED)
+        return Outcome(restored=(undo if kept else previous).number, undo_failure=failure, kept_stores=kept)
 
-    def _restore(self, previous: ProjectRelease) -> WorkloadFailure | None:
-        """Apply all objects at once, so that one service that stays unready blocks no other."""
-        live = read_live_objects(self._namespace)
-        documents = [item for item in previous.objects if item["kind"] in PRUNED_KINDS]
-        try:
-            self._apply_objects(item for item in documents if is_managed(live.get(get_key(item), item)))
-            self._prune(previous)
-            self._waiter.wait([item for item in documents if item["kind"] == "Deployment"], is_quiet=True)
-        except WorkloadFailure as failure:
-            return failure
-        return None
-
-    def _prune(self, release: ProjectRelease) -> None:
-        kept = set(map(get_key, release.objects))
-        for kind in PRUNED_KINDS:
-            for item in self._namespace.list_objects(kind):
-                if get_key(item) not in kept:
-                    self._namespace.delete(*get_key(item))
+    def _run_all(self, release: ProjectRelease, steps: Sequence[Step]) -> WorkloadFailure | None:
+        """Run the steps in spite of failures, and return the first. Only a writer that does not stop ends them."""
+        executor = Executor(self._namespace, release, self._waiter, self._checker)
+        failures: list[WorkloadFailure] = []
+        for step in steps:
+            try:
+                if not (failures and step.action is Action.CHECK):
+                    executor.run(step)
+            except WorkloadFailure as failure:
+                if step.action is Action.AWAIT_STOP:
+                    return replace(failure, code=STILL_RUNNING)
+                failures.append(failure)
+        return failures[0] if failures else None
 
     def _clean_up(self) -> None:
         """Delete the oldest records, and the Secrets that no rollback needs."""
         history = self._history
         history.trim()
-        needed = {get_key(item) for release in (*history.deployed, *history.releases[-1:]) for item in release.objects}
+        needed = {get_key(item) for release in (*history.deployed, *history.active) for item in release.objects}
         # Pods can outlast their release, such as those of a stuck rollout or of a cron job.
         users = str(
             [item["spec"] for kind in ("Pod", "Job", "Deployment") for item in self._namespace.list_objects(kind)]
         )
         for secret in self._namespace.list_objects("Secret"):
-            if get_key(secret) not in needed and not get_label(secret, RECORD_LABEL) and get_name(secret) not in users:
+            # The record of a Secret can be gone by now, but only a release names a Secret for its content.
+            is_own = get_name(secret).endswith(f"-{compute_hash(secret.get('data', {}), history.salt)}")
+            if is_own and get_key(secret) not in needed and get_name(secret) not in users:
                 self._namespace.delete(*get_key(secret))
-
-    def _clear_earlier_jobs(self, release: ProjectRelease) -> None:
-        """Wait for the migration of an interrupted release, so that two never run together, and delete the old Jobs."""
-        own = {get_name(_name_job(item, release)) for item in release.objects}
-        deadline = time.monotonic() + self._waiter.timeout
-        is_announced = False
-        while True:
-            phases = {name: found for name, found in self._read_job_phases().items() if name not in own}
-            for name in (name for name, found in phases.items() if "Running" not in found):
-                self._namespace.delete("Job", name)
-            # The pod of a deleted Job can have started meanwhile.
-            running = [name for name, found in phases.items() if found - {"Succeeded", "Failed"}]
-            if not running:
-                return
-            if time.monotonic() >= deadline:
-                raise Refused(
-                    f"Job {running[0]} of an earlier release is still running. Nothing was changed.",
-                    f"Wait for it, or stop it with `kubectl -n {self._namespace.name} delete job {running[0]}`. If its "
-                    "server is lost, also delete its pod with `--force`.",
-                    reason=Reason.PROJECT_LOCKED,
-                )
-            if not is_announced:
-                print_err(f"Waiting for Job {running[0]} of an earlier release to finish.")
-                is_announced = True
-            time.sleep(POLL_SECONDS)
-
-    def _delete_jobs_that_wait(self) -> None:
-        """Delete the Jobs that wait for a pod, so that no migration runs after its release was undone."""
-        statuses = {get_name(job): job.get("status", {}) for job in self._namespace.list_objects("Job")}
-        for name, phases in self._read_job_phases().items():
-            has_ended = any(find_condition(statuses.get(name, {}), end) for end in ("Complete", "Failed"))
-            if "Running" not in phases and not has_ended:
-                self._namespace.delete("Job", name)
-
-    def _read_job_phases(self) -> dict[str, set[str]]:
-        """Return the phases of the pods of each release's Job, also of a deleted one. CronJobs manage their own."""
-        phases: dict[str, set[str]] = {get_name(job): set() for job in self._namespace.list_objects("Job")}
-        for pod in self._namespace.list_objects("Pod"):
-            phases.setdefault(get_controller(pod).get("name", ""), set()).add(get_field(pod, "status", "phase"))
-        return {name: found for name, found in phases.items() if _JOB_NAME.fullmatch(name)}
-
-
-def _has_restarted(deployment: Document, pods: Sequence[Document]) -> bool:
-    statuses = (item for pod in select_pods(deployment, pods) for item in get_list(pod, "status", "containerStatuses"))
-    return any(status.get("restartCount") for status in statuses)
-
-
-def _name_job(document: Document, release: ProjectRelease) -> Document:
-    if document["kind"] != "Job":
-        return document
-    name = f"{get_label(document, SERVICE_LABEL)}--r{release.number}"
-    return {**document, "metadata": {**document["metadata"], "name": name}}

@@ -34,7 +34,7 @@ from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 
 RENEWAL_FRACTION = 0.5
-_PLURALS = {"Ingress": "ingresses"}
+_PLURALS = {"Ingress": "ingresses", "NetworkPolicy": "networkpolicies"}
 
 
 @dataclass(frozen=True)
@@ -102,6 +102,13 @@ class Namespace:
     def patch(self, kind: str, name: str, patch: Document) -> None:
         """Change some fields of an object."""
         self._change("PATCH", self.format_path(kind, name), patch, "application/merge-patch+json")
+
+    def replace_template(self, workload: Document, template: Document) -> None:
+        """Replace a workload's whole pod template. A merge would keep the fields that the new one omits."""
+        patch = [{"op": "replace", "path": "/spec/template", "value": template}]
+        self._change(
+            "PATCH", self.format_path(workload["kind"], get_name(workload)), patch, "application/json-patch+json"
+        )
 
     def delete(self, kind: str, name: str) -> None:
         """Delete an object with its pods, if it exists."""

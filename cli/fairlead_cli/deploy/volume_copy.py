@@ -6,6 +6,7 @@ replaces the contents, and the services are stopped only for that step.
 
 from __future__ import annotations
 
+import difflib
 import subprocess
 import tarfile
 import time
@@ -14,12 +15,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from fairlead_cli.deploy.changes import get_key
 from fairlead_cli.deploy.cron_suspension import resume_cron_jobs, suspend_cron_jobs
+from fairlead_cli.deploy.decisions.releases import CLAIM, get_key
 from fairlead_cli.deploy.deployment import read_limits
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.kubectl import open_exec_command
-from fairlead_cli.deploy.planning import CLAIM
 from fairlead_cli.deploy.session import Namespace, Session
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import (
@@ -34,7 +34,7 @@ from fairlead_cli.deploy.translation.workloads import build_helper_pod
 from fairlead_cli.deploy.waiting import POLL_SECONDS, Waiter, WorkloadFailure
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.sizes import format_size
-from fairlead_wire.errors import FairleadError, Overdue, Refused
+from fairlead_wire.errors import FairleadError, Missing, Overdue, Refused
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, is_pod_ready
 from fairlead_wire.reasons import Reason
 
@@ -54,6 +54,20 @@ find {_STAGING} -mindepth 1 -maxdepth 1 -exec mv {{}} . ';'
 chown "$(stat -c %u:%g {_STAGING})" .; chmod "$(stat -c %a {_STAGING})" .
 rmdir {_STAGING}; rm -rf {_OLD}; sync
 """
+
+
+def require_known_volume(namespace: Namespace, volume: str) -> None:
+    """Raise `Missing` if a project has a release but not this volume, because no service would read the copy."""
+    known = sorted(map(get_name, namespace.list_objects(CLAIM, "")))
+    if volume in known or not History(namespace).releases:
+        return
+    similar = [name for name in known if name.endswith(f"-{volume}")] or difflib.get_close_matches(volume, known, 1)
+    choice = f"Use {' or '.join(similar)}. " if similar else ""
+    raise Missing(
+        f"Project {namespace.name} has no volume {volume}. Its volumes: {', '.join(known) or 'none'}.",
+        f"{choice}To create a volume for the next release, add `--create`.",
+        reason=Reason.VOLUME_NOT_FOUND,
+    )
 
 
 @dataclass(frozen=True)

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from http.client import HTTPException
 
-from fairlead_cli.deploy.changes import get_key
+from fairlead_cli.deploy.decisions.releases import get_key
+from fairlead_cli.deploy.decisions.workload_status import can_run, is_complete, is_observed, select_pods
 from fairlead_cli.deploy.planning import QUOTA_ADVICE
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.translation.inputs import Document
-from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, TEMPLATE_LABEL, get_label, get_name, get_pod_template
+from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label, get_name
+from fairlead_cli.deploy.translation.writers import identify_writer, list_written_claims
 from fairlead_cli.kubeconfigs.api_client import ApiError
 from fairlead_cli.render.console import print_err
 from fairlead_wire.applications.fields import find_condition
@@ -22,7 +25,7 @@ from fairlead_wire.applications.pod_diagnosis import PROBE_FAILED, STARTING, dia
 from fairlead_wire.applications.pod_status import MIN_CRASHES, PodPhase, read_trouble
 from fairlead_wire.applications.reading import read_objects
 from fairlead_wire.errors import FairleadError
-from fairlead_wire.kubernetes.object_fields import get_controller, get_field, get_list, get_map
+from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map, is_pod_ready
 
 POLL_SECONDS = 0.4
 PROGRESS_SECONDS = 15.0
@@ -31,6 +34,9 @@ STUCK_SECONDS = 45.0
 LOG_LINES = 20
 EXITED = "exited"
 JOB_RUNNING = "job-running"
+SITE_FAILED = "site-failed"
+STILL_RUNNING = "still-running"
+SITE_FIX = "Correct the error, and deploy again. To check another page, set `x-fairlead.check_path`."
 _STUCK_PHASES = (PodPhase.PULL_FAILED, PodPhase.CONFIG_FAILED)
 _CRASH_FIX = "Correct the error, and deploy again."
 _FIXES = {
@@ -39,7 +45,7 @@ _FIXES = {
     "out-of-memory": "Raise the service's `mem_limit`.",
     "start-failed": "Correct the service's `command` or its mounts.",
     PROBE_FAILED: "The service must pass its `healthcheck`, or else listen on its port at 0.0.0.0. A site must also "
-    "respond to GET / with a status below 500. Add a `healthcheck`, or raise `--timeout` for a slow start.",
+    "respond to GET / with a status below 500. Raise `--timeout` for a slow start.",
     STARTING: "Raise `--timeout`.",
 }
 
@@ -55,29 +61,6 @@ class WorkloadFailure(Exception):
     log_lines: Sequence[str] = ()
 
 
-def is_complete(workload: Document) -> bool:
-    """Return whether a Job has succeeded, or a Deployment has only ready pods of its latest template."""
-    status = get_map(workload, "status")
-    if workload["kind"] == "Job":
-        return find_condition(dict(status), "Complete").get("status") == "True"
-    counts = {status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas")}
-    return status.get("observedGeneration") == workload["metadata"]["generation"] and counts == {
-        workload["spec"]["replicas"]
-    }
-
-
-def select_pods(workload: Document, pods: Sequence[Document]) -> list[Document]:
-    """Return the pods of a workload's latest template, except those that are being deleted."""
-    template = get_pod_template(workload)
-    return [
-        pod
-        for pod in pods
-        if all(get_label(pod, label) == get_label(template, label) for label in (SERVICE_LABEL, TEMPLATE_LABEL))
-        and (workload["kind"] != "Job" or get_controller(pod).get("name") == get_name(workload))
-        and "deletionTimestamp" not in pod["metadata"]
-    ]
-
-
 def list_unready_pods(pods: Sequence[Document], now: float) -> list[Document]:
     """Return the unready pods, with crashing pods before those that have just restarted and show no error yet."""
     phases = [PodPhase.CRASHING, *(phase for phase in PodPhase if phase is not PodPhase.FAILED), PodPhase.FAILED]
@@ -87,11 +70,14 @@ def list_unready_pods(pods: Sequence[Document], now: float) -> list[Document]:
 
 @dataclass
 class Waiter:
-    """Waits for workloads, for up to `timeout` seconds in each call. A container may restart `max_restarts` times."""
+    """Waits for workloads, for up to `timeout` seconds in each call.
+
+    In a first release, a service without `depends_on` can exit or return errors until its database has started.
+    """
 
     namespace: Namespace
     timeout: float
-    max_restarts: int = MIN_CRASHES - 1
+    is_first_release: bool = False
     _stuck_since: dict[str, float] = field(default_factory=dict)
 
     def wait(self, workloads: Sequence[Document], *, is_quiet: bool = False) -> None:
@@ -124,9 +110,92 @@ class Waiter:
             self._stuck_since.pop(get_name(workload), None)
         stuck_seconds = elapsed - self._stuck_since.setdefault(get_name(workload), elapsed)
         has_failed = find_condition(workload.get("status", {}), "Failed").get("status") == "True"
-        is_looping = any(item.phase is PodPhase.CRASHING and item.restarts >= self.max_restarts for item in troubles)
+        max_restarts = MIN_CRASHES if self.is_first_release else MIN_CRASHES - 1
+        is_looping = any(item.phase is PodPhase.CRASHING and item.restarts >= max_restarts for item in troubles)
         if has_failed or is_looping or stuck_seconds >= STUCK_SECONDS or elapsed >= self.timeout:
             raise self._diagnose(workload, pods)
+        unready = list_unready_pods(pods, time.time())
+        if unready and not self.is_first_release:
+            self._check_site_probe(unready[0])
+
+    def _check_site_probe(self, pod: Document) -> None:
+        """Raise `WorkloadFailure` if a site keeps returning status 500. A site that is still starting returns 503."""
+        is_site = any(container.get("ports") for container in pod["spec"]["containers"])
+        if not is_site or get_field(pod, "status", "phase") != "Running":
+            return
+        path = self.namespace.format_path("Event", fieldSelector=f"involvedObject.uid={pod['metadata']['uid']}")
+        if any(
+            "statuscode: 500" in item.get("message", "") for item in get_list(self.namespace.api.get(path), "items")
+        ):
+            service = get_label(pod, SERVICE_LABEL)
+            cause = "its new version returns status 500"
+            raise WorkloadFailure(service, SITE_FAILED, cause, SITE_FIX, self._read_logs(pod, service))
+
+    def wait_for_stop(self, successor: Document, rivals: Sequence[Document]) -> None:
+        """Return when the services of `rivals` cannot write to the volumes of `successor`. Raises `WorkloadFailure`."""
+        writers = set(map(identify_writer, rivals))
+        claims = list_written_claims(successor)
+
+        def list_writers() -> list[Document]:
+            found = (item for kind in ("ReplicaSet", "Pod") for item in self.namespace.list_objects(kind))
+            own = (item for item in found if identify_writer(item) in writers)
+            return [item for item in own if claims & list_written_claims(item) and can_run(item)]
+
+        if remaining := self._poll(list_writers, f"{', '.join(sorted(name for _, name in writers))} to stop"):
+            cause = f"{' '.join(get_key(remaining[-1]))} still uses its volume after {self.timeout:.0f} s"
+            fix = "If a server is lost, run `fairlead status`. Otherwise, delete that workload, and deploy again."
+            raise WorkloadFailure(get_label(successor, SERVICE_LABEL), STILL_RUNNING, cause, fix)
+
+    def wait_for_image(self, service: str, pod: Document) -> None:
+        """Return when the container of a pod that only pulls an image has been created. Raises `WorkloadFailure`."""
+        stuck_at = time.monotonic() + STUCK_SECONDS
+
+        def is_done(live: Document) -> bool:
+            trouble = read_trouble(live, time.time())
+            if trouble and trouble.phase in (*_STUCK_PHASES, PodPhase.UNSCHEDULED) and time.monotonic() >= stuck_at:
+                raise replace(self._diagnose_pods(pod, [live]), service=service)
+            return not can_run(live)
+
+        if remaining := self._poll(partial(self._list_unless, is_done, pod), f"the image of {service}"):
+            raise replace(self._diagnose_pods(pod, remaining), service=service)
+
+    def wait_until_observed(self, workload: Document) -> None:
+        """Return when Kubernetes' controllers have seen a workload's latest spec. Raises `WorkloadFailure`."""
+        service = get_label(workload, SERVICE_LABEL)
+        if self._poll(partial(self._list_unless, is_observed, workload), "Kubernetes"):
+            raise WorkloadFailure(service, STARTING, "Kubernetes has not processed its change", "Run `fairlead why`.")
+
+    def _list_unless(self, is_done: Callable[[Document], bool], document: Document) -> list[Document]:
+        live = self.namespace.get(*get_key(document))
+        return [live] if live and not is_done(live) else []
+
+    def wait_for_old_backends(self, published: Collection[str]) -> None:
+        """Wait until no stopping pod can respond to a request. A proxy in the project keeps its connections open."""
+
+        def list_backends() -> list[Document]:
+            stopping = (pod for pod in self.namespace.list_objects("Pod") if "deletionTimestamp" in pod["metadata"])
+            listening = (
+                pod for pod in stopping if is_pod_ready(pod) and "startupProbe" in pod["spec"]["containers"][0]
+            )
+            return [pod for pod in listening if get_label(pod, SERVICE_LABEL) not in published]
+
+        self._poll(list_backends, "the old containers to stop")
+
+    def _poll(self, list_pending: Callable[[], list[Document]], subject: str) -> list[Document]:
+        """Wait until nothing is pending, and return what remains after the timeout."""
+        started_at = shown_at = time.monotonic()
+        while (pending := list_pending()) and (elapsed := time.monotonic() - started_at) < self.timeout:
+            if time.monotonic() - shown_at >= PROGRESS_SECONDS:
+                print_err(f"  Waiting for {subject} ({elapsed:.0f} of {self.timeout:.0f} s).")
+                shown_at = time.monotonic()
+            time.sleep(POLL_SECONDS)
+        return pending
+
+    def read_service_logs(self, service: str) -> list[str]:
+        """Return the last lines of a service's newest pod."""
+        pods = [pod for pod in self.namespace.list_objects("Pod") if get_label(pod, SERVICE_LABEL) == service]
+        newest = max(pods, key=lambda pod: str(pod["metadata"]["creationTimestamp"]), default=None)
+        return self._read_logs(newest, service) if newest else []
 
     def _diagnose(self, workload: Document, pods: Sequence[Document]) -> WorkloadFailure:
         service = get_label(workload, SERVICE_LABEL)

@@ -19,11 +19,13 @@ from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_wire.images import saved_archives
 from fairlead_wire.images.platforms import normalize_platform
+from fairlead_wire.images.references import get_repository
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 QUICK_TIMEOUT_SECONDS = 120.0  # Docker responds slowly while it unpacks images
 LOAD_TIMEOUT_SECONDS = 600.0
 BUILD_TIMEOUT_SECONDS = 1800.0
+IDENTITY_API_VERSION = (1, 53)  # Docker 29.2
 MISSING_CONTENT = re.compile(r"content digest \S+ not found")
 MISSING_PATH = re.compile("could not find the file|no such (container:path|file)|not a directory", re.IGNORECASE)
 KEY_FORMAT = f'{{{{index .Config.Labels "{KEY_LABEL}"}}}}'
@@ -84,6 +86,27 @@ class EngineImages:
         details: Mapping[str, Any] = next((json.loads(line) for line in output.splitlines() if line[:1] == "{"), {})
         return details if f"{details.get('Os')}/{details.get('Architecture')}" == platform else None
 
+    def is_local_only(self, image: str, details: Mapping[str, Any]) -> bool:
+        """Return whether an image was built, loaded or tagged here, and never pulled from its repository or pushed.
+
+        The containerd image store reports a digest for every name. Only its `Identity` shows the origin. If Docker is
+        too old to report that, the result is False.
+        """
+        origins = details.get("RepoDigests") or ()
+        if details.get("Identity") or (self._uses_containerd and self._reports_identity):
+            origins = [entry.get("Repository", "") for entry in (details.get("Identity") or {}).get("Pull") or ()]
+        return get_repository(image) not in map(get_repository, origins)
+
+    @property
+    def _uses_containerd(self) -> bool:
+        return "io.containerd.snapshotter" in str(self.info.get("DriverStatus"))
+
+    @cached_property
+    def _reports_identity(self) -> bool:
+        # The client reports the version that it has negotiated with the Engine.
+        output = self._run_docker("version", "--format", "{{.Client.APIVersion}}", timeout=QUICK_TIMEOUT_SECONDS)
+        return tuple(map(int, re.findall("[0-9]+", output)[-2:])) >= IDENTITY_API_VERSION
+
     def pull(self, image: str, platform: str, on_line: Callable[[str], None]) -> None:
         """Pull one platform of an image, with this user's registry credentials."""
         advice = "Check the image's name, and run `docker login` for a private registry."
@@ -122,7 +145,7 @@ class EngineImages:
 
     def _select_platform(self, platform: str) -> tuple[str, ...]:
         """Return the option that selects a foreign platform. Only the containerd image store has several per name."""
-        has_several = bool(platform) and "io.containerd.snapshotter" in str(self.info.get("DriverStatus"))
+        has_several = bool(platform) and self._uses_containerd
         is_foreign = has_several and platform != normalize_platform(str(self.info.get("Architecture")))
         return ("--platform", platform) if is_foreign else ()
 

@@ -39,9 +39,8 @@ services:
     image: nginx
     profiles: [debug]
 """,
-            "compose.override.yaml": "services: {app: {environment: {OVERRIDDEN: 'yes'}}}",
             ".env": "WORD='one $ dollar'\n",
-            "one.env": 'FROM_FILE="quoted # text"\r\nLINES="a\\nb"\r\nOVERRIDDEN=no\r\n',
+            "one.env": 'FROM_FILE="quoted # text"\r\nLINES="a\\nb"\r\nWORD=overridden\r\n',
         },
     ),
     "users": (
@@ -69,7 +68,7 @@ services:
     user: www-data
     command: sleep 9999
     stop_grace_period: 1s
-    volumes: ["./settings:/etc/app:ro", "./tool:/bin/tool", "./site:/srv/site"]
+    volumes: ["./settings:/etc/app:ro", "./tool:/bin/tool:ro", "./site:/srv/site"]
     secrets: [token, {source: from-variable, target: key}]
     configs: [inline]
     tmpfs: /scratch

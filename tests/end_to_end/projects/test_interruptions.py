@@ -98,12 +98,12 @@ def test_scheduled_service_runs(user):
 
 def test_renamed_volume_and_a_rollback_without_the_controller_delete_no_data(user, read_log):
     log = read_log()
-    changes = user.json("env VOLUME=renamed VERSION=6 fairlead deploy")["changes"]
+    changes = user.json("env VOLUME=renamed VERSION=6 fairlead deploy --yes")["changes"]
     assert ("retain", "data") in {(change["action"], change["name"]) for change in changes}
     assert read_log() == ["start 6", "end 6"]
     docker.run("exec", LAB.nodes[0], "docker", "stop", "fairlead-controller")
     try:
-        user.run("fairlead app rollback")
+        user.run("fairlead app rollback --yes")
     finally:
         docker.run("exec", LAB.nodes[0], "docker", "start", "fairlead-controller")
         eventually(lambda: user.succeeds("fairlead status"), "the controller has started", 300)
@@ -137,9 +137,9 @@ def test_undo_does_not_downgrade_a_database(deploy_lab):
     user.run("docker build --tag fairlead-test/db:2 new")
     user.run("fairlead deploy")
     failed = user.json("env DB=fairlead-test/db:2 CHECK=false fairlead deploy", code=1)
-    assert (failed["failure"]["code"], failed["restored_release"]) == ("job-failed", 1)
+    assert (failed["failure"]["code"], failed["restored_release"]) == ("job-failed", 3)
     assert user.run("fairlead app exec db printenv DB_VERSION") == "2\n"
-    assert user.json("env DB=fairlead-test/db:2 fairlead deploy")["state"] == "unchanged"
+    user.run("fairlead deploy", code=1)
     user.run("fairlead app rm upgraded --volumes --yes")
 
 

@@ -11,6 +11,7 @@ from fairlead_cli.lab import network
 from fairlead_cli.lab.names import Lab
 from fairlead_testing.lab import compose_shop
 from fairlead_testing.lab.developer import Developer, count_pages, request_page
+from fairlead_testing.lab.fresh_clone import add_site
 from fairlead_testing.lab.installed_cluster import install_from_bundle
 from fairlead_testing.lab.systemd_servers import run_on_server
 from fairlead_testing.lab.workloads import eventually
@@ -52,8 +53,18 @@ class DeployLab:
         except ssl.SSLCertVerificationError:
             return None
 
-    def count_pages(self, site):
-        return count_pages(f"{site}.site.test", self.addresses, self.ca)
+    def count_pages(self, site, post_path=""):
+        return count_pages(f"{site}.site.test", self.addresses, self.ca, post_path)
+
+
+def use_installation(cluster, pebble, directory):
+    """Return a lab for an existing installation, with a DNS record for the site `shop`."""
+    addresses = [cluster.address(node) for node in cluster.nodes]
+    add_site(cluster, pebble, "shop.site.test")
+    shutil.copytree(cluster.directory / ".config", directory / "admin/.config")
+    lab = DeployLab(directory / "admin", addresses, pebble.root)
+    lab.admin("shop").run("fairlead kubeconfig --merge")
+    return lab
 
 
 @contextmanager

@@ -17,11 +17,13 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from uuid import uuid4
 
 from fairlead_cli.bringup.kubectl import find_kubectl
 from fairlead_cli.lab import product_cli
 from fairlead_testing import programs
 from fairlead_testing.images.engine_image import get_docker_socket
+from fairlead_wire.protocol.holding import HOLD_SECONDS
 
 TIMEOUT_SECONDS = 900
 REQUESTS_PER_SECOND = 20
@@ -51,7 +53,7 @@ class Developer:
         if not plugin.exists():
             plugin.parent.mkdir(parents=True, exist_ok=True)
             plugin.symlink_to(programs.ensure_compose())
-        self.directory.mkdir(exist_ok=True)
+        self.directory.mkdir(parents=True, exist_ok=True)
         tools = filter(None, (product_cli.find_executable("fairlead"), find_kubectl()))
         environment = {
             "HOME": str(self.home),
@@ -97,31 +99,39 @@ class Developer:
                 deadline.cancel()
 
 
-def request_page(hostname, address, ca, path="/", headers=None):
-    """Return the status and the body of an HTTPS request."""
+def request_page(hostname, address, ca, path="/", headers=None, body=None):
+    """Return the status and the body of an HTTPS request. A request with a body is a POST."""
     tls = ssl.create_default_context(cafile=ca)
-    with socket.create_connection((address, 443), 30) as plain, closing(HTTPConnection(hostname)) as connection:
+    with (
+        socket.create_connection((address, 443), HOLD_SECONDS + 10) as plain,
+        closing(HTTPConnection(hostname)) as connection,
+    ):
         connection.sock = tls.wrap_socket(plain, server_hostname=hostname)
-        connection.request("GET", path, headers=headers or {})
+        connection.request("POST" if body else "GET", path, body, headers or {})
         response = connection.getresponse()
         return response.status, response.read().decode()
 
 
 @contextmanager
-def count_pages(hostname, addresses, ca):
-    """Visit a site through all addresses during the block. Yield a counter of the pages and errors, for afterward."""
+def count_pages(hostname, addresses, ca, post_path=""):
+    """Visit a site through all addresses during the block. Yield a counter of the pages and errors, for afterward.
+
+    With `post_path`, each visitor posts a unique text instead.
+    """
     results = []
     is_over = threading.Event()
 
     def visit(address):
         try:
-            status, body = request_page(hostname, address, ca)
+            status, body = request_page(
+                hostname, address, ca, post_path or "/", body=uuid4().hex if post_path else None
+            )
             results.append(body if status == 200 else f"status {status}")
         except (OSError, HTTPException) as error:
             results.append(repr(error))
 
     def keep_visiting():
-        with ThreadPoolExecutor(200) as pool:
+        with ThreadPoolExecutor(REQUESTS_PER_SECOND * HOLD_SECONDS) as pool:
             count = 0
             while not is_over.wait(1 / REQUESTS_PER_SECOND):
                 count += 1

@@ -73,13 +73,18 @@ def install_as_in_readme(lab, directory):
             yield cluster, pebble
 
 
-def _use_pebble(cluster, pebble):
-    """Replace Let's Encrypt and the public DNS record of `SITE`. Pods get the record through systemd-resolved."""
+def add_site(cluster, pebble, hostname):
+    """Replace the public DNS record of a hostname. Pods get the record through systemd-resolved."""
     addresses = [cluster.address(node) for node in cluster.nodes]
-    pebble.hosts.set(SITE, *addresses)
-    records = "".join(f"{address} {SITE}\n" for address in addresses)
+    pebble.hosts.set(hostname, *addresses)
+    records = "".join(f"{address} {hostname}\n" for address in addresses)
     for node in cluster.nodes:
         run_on_server(node, f"printf {shlex.quote(records)} >>/etc/hosts")
+
+
+def _use_pebble(cluster, pebble):
+    """Replace Let's Encrypt."""
+    add_site(cluster, pebble, SITE)
     spec = yaml.safe_load(cluster.spec_file.read_text())
     ingress = spec["spec"]["addons"]["ingress"]
     assert _EMAIL in json.dumps(ingress["acme"])

@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from fairlead_cli import main
+from fairlead_cli.commands.access import project as project_module
 from fairlead_cli.framework import operation
 from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.local_state import contexts
@@ -32,6 +33,14 @@ DOMAIN = "--domain shop.example.com"
 def is_stuck():
     """While this event is set, the agent applies nothing."""
     return Event()
+
+
+@pytest.fixture(autouse=True)
+def namespace(monkeypatch):
+    """The project's namespace in Kubernetes, which the fake agent does not serve."""
+    opened = Mock(**{"list_objects.return_value": []})
+    monkeypatch.setattr(project_module, "open_session", lambda *_: Mock(**{"open_namespace.return_value": opened}))
+    return opened
 
 
 @pytest.fixture
@@ -194,6 +203,23 @@ def test_run_after_ctrl_c_waits_for_the_restrictions(lab, create, interrupt, is_
 def test_harm_to_the_site_and_further_access_are_refused(lab, agent, expect_refusal, objects):
     agent.objects = objects
     expect_refusal("CHECKS_FAILED")
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_tenant_replaces_the_open_policies_of_a_deployed_project(
+    lab, run, agent, create, namespace, interrupt, is_interrupted
+):
+    policies = [
+        build_object("fairlead-network-project", {"ingress": [{"from": [{"namespaceSelector": {}}]}]}),
+        build_object("fairlead-network-from-db", {"ingress": [{"from": [{"podSelector": {}}]}]}),
+    ]
+    agent.objects["networkpolicies"] = policies
+    namespace.list_objects.return_value = policies
+    if is_interrupted:
+        interrupt()
+        assert run("rollout status --wait").code == 0
+    assert create(f"{DOMAIN} --yes").code == 0
+    namespace.delete.assert_called_once_with("NetworkPolicy", "fairlead-network-project")
 
 
 def test_ingress_that_holds_a_certificate_is_no_collision(lab, agent, create):

@@ -22,7 +22,7 @@ name: default
 version: "3.8"
 include: [db/compose.yaml]
 x-fairlead: {directories: {./uploads: volume, ./conf: files, ./src: image}}
-networks: {default: {name: shop, driver: bridge}}
+networks: {default: {name: shop, driver: bridge}, back: {internal: true}, outer: {external: true}}
 volumes:
   cache: {driver: local, x-fairlead: {size: 500Mi, storage_class: fast}}
   old: {external: true, name: Old_Data}
@@ -43,7 +43,8 @@ services:
     pull_policy: build
     ports: ["80:8000", "53:53/udp"]
     x-ports: [shop.example.com:8000/https, bücher.example:9000/http]
-    x-fairlead: {password: secret, user: guest}
+    x-fairlead: {password: secret, user: guest, role: app, check_path: /up}
+    networks: [default, outer]
     deploy: {mode: replicated, replicas: 2, endpoint_mode: dnsrr, update_config: {order: stop-first}}
     depends_on: {migrate: {condition: service_completed_successfully}, db: {condition: service_healthy, restart: true}}
     links: ["db:sql"]
@@ -58,13 +59,18 @@ services:
       - {type: tmpfs, target: /tmp, tmpfs: {size: 10m}}
       - old:/old:ro
   migrate: {image: shop, restart: on-failure, pull_policy: never, volumes: ["cache:/cache"]}
-  report: {image: shop, pull_policy: missing, x-fairlead: {schedule: "30 2 * * *", time_zone: Europe/Berlin}}
+  report:
+    image: shop
+    networks: [back]
+    pull_policy: missing
+    x-fairlead: {schedule: "30 2 * * *", time_zone: Europe/Berlin}
 """
 DATABASE = """
 services:
   db:
     image: postgres
     pull_policy: always
+    x-fairlead: {role: store}
     expose: [5432]
     healthcheck: {test: pg_isready -h db, interval: 500ms, timeout: 1m, retries: 5, start_period: 10s}
     volumes: ["data:/var/lib/postgresql", /anonymous]
@@ -153,7 +159,7 @@ def api(tmp_path_factory):
 
 def assert_admitted(api, document):
     group = "api" if document["apiVersion"] == "v1" else "apis"
-    resource = f"{document['kind'].lower()}s".replace("sss", "sses")
+    resource = f"{document['kind'].lower()}s".replace("sss", "sses").replace("cys", "cies")
     path = f"/{group}/{document['apiVersion']}/namespaces/default/{resource}?dryRun=All&fieldValidation=Strict"
     response = api.request("POST", path, body=json.dumps(document), headers={"Content-Type": "application/json"})
     assert response.status == 201, response.json()["message"]
@@ -204,9 +210,7 @@ def test_secret_from_a_variable_keeps_all_its_lines(read):
     assert project.directory == os.environ["PWD"]
 
 
-@pytest.mark.parametrize(
-    "options", [{}, {"files": ["sub/app.yaml"]}, {"files": ["sub/app.yaml"], "env_files": [".env"]}]
-)
+@pytest.mark.parametrize("options", [{"files": ["sub/app.yaml"]}, {"files": ["sub/app.yaml"], "env_files": [".env"]}])
 def test_project_in_another_directory_has_the_paths_and_variables_of_compose(read, options):
     spec = 'volumes: ["./data:/data"], secrets: [a, b], environment: {A: "${A-}", B: "${B-}"}'
     text = WEB % spec + "secrets: {a: {environment: A}, b: {environment: B}}"
@@ -222,7 +226,7 @@ def test_extensions_keep_their_types_through_extends_and_overrides(read):
         "compose.yaml": WEB % "extends: {file: base.yaml, service: web}",
         "compose.override.yaml": WEB % "x-fairlead: {schedule: null}",
     }
-    spec = read(files).services["web"]
+    spec = read(files, files=["compose.yaml", "compose.override.yaml"]).services["web"]
     assert spec["x-fairlead"] == {"password": 83, "user": "123", "schedule": None}
     assert spec["deploy"]["x-fairlead"] == {"a": "="}
 

@@ -4,12 +4,16 @@ import json
 
 import pytest
 
-from fairlead_controller.plan.desired.addons.tenant_access import READER_ROLE, READERS_BINDING, ROLE, is_confined
+from fairlead_cli.deploy.translation.inputs import Target
+from fairlead_cli.deploy.translation.isolation import fit_to_tenant
+from fairlead_controller.plan.desired.addons.tenant_access import READER_ROLE, READERS_BINDING, ROLE
 from fairlead_controller.plan.desired.certificates import get_tenant_group_name
+from fairlead_testing.isolation import INTERNAL, TIERS, IsolatedProject
 from fairlead_testing.lab.plain_control_plane import run_empty_control_plane
 from fairlead_testing.lab.workloads import eventually
 from fairlead_testing.planner.world import World, build_cluster, build_node
 from fairlead_wire.kubernetes.annotations import MANIFESTS, OWNER, PRUNE, get_object_policy
+from fairlead_wire.kubernetes.network_isolation import is_confined
 
 pytestmark = pytest.mark.engine
 
@@ -99,7 +103,23 @@ def test_network_policy_of_a_chart_is_installed_but_opens_nothing(api, spec):
     assert send(api, DEVELOPER, "DELETE", f"{POLICIES}/chart")[0] == 200
 
 
+def test_member_takes_over_the_policies_that_an_admin_deployed(api):
+    networks = INTERNAL | {"front": {"name": "common"}}
+    policies = IsolatedProject(
+        "shop", TIERS, networks, Target(networks={"pod_cidrs": ["10.244.0.0/16", "fd00::/56"]})
+    ).isolation
+    for group, documents in (("", policies), (DEVELOPER, fit_to_tenant(policies, Target(is_tenant=True)))):
+        for policy in documents:
+            stored = send(api, group, "PATCH", f"{POLICIES}/{policy['metadata']['name']}", policy)[1]
+            assert stored.get("spec") == policy["spec"], stored
+    for policy in policies:
+        path = f"{POLICIES}/{policy['metadata']['name']}"
+        assert send(api, DEVELOPER, "PATCH", path, policy)[0] == (200 if is_confined(policy) else 403)
+        assert send(api, DEVELOPER, "DELETE", path)[0] == 200
+
+
 def test_only_an_admin_changes_the_isolation(api):
+    assert send(api, DEVELOPER, "DELETE", f"{POLICIES}/fairlead-tenant-egress")[0] == 403
     assert [send(api, DEVELOPER, "DELETE", path)[0] for path in (f"{POLICIES}/tenant", POLICIES)] == [403, 403]
     assert send(api, "", "GET", f"{POLICIES}/tenant")[0] == 200
     assert not is_confined(apply_policy(api, "exception", OPEN, group="")[1])

@@ -171,7 +171,7 @@ def test_mistake_in_a_password_never_publishes_the_site(spec, key):
 
 def test_schedule_becomes_a_cron_job_whose_runs_do_not_overlap():
     release = Release({"report": {"x-fairlead": {"schedule": "30 2 * * *"}}})
-    [job] = release.objects
+    [job] = release.select("CronJob").values()
     assert job["kind"] == "CronJob"
     assert {"schedule": "30 2 * * *", "timeZone": "Etc/UTC", "concurrencyPolicy": "Forbid"}.items() <= job[
         "spec"
@@ -207,14 +207,6 @@ def test_health_check_from_compose_or_the_image_is_the_readiness_probe(check, co
     container = Release({"web": {"healthcheck": check}}, image=image).get_container()
     assert container.get("readinessProbe", {}).get("exec", {}).get("command") == command
     assert "livenessProbe" not in container
-
-
-def test_worker_is_not_probed_at_the_port_of_its_image():
-    image = replace(IMAGE, config={"ExposedPorts": {"8000/tcp": {}}})
-    release = Release({"worker": {"command": ["work"], "depends_on": {"db": STARTED}}, "db": {}}, image=image)
-    assert "readinessProbe" not in release.get_container("worker")
-    assert ("no-probe", "worker") in release.notes
-    assert release.get_container("db")["readinessProbe"]["tcpSocket"] == {"port": 8000}
 
 
 def test_migration_runs_after_its_database_and_before_all_other_services():
@@ -257,13 +249,13 @@ def test_variables_stay_in_secrets_and_a_change_replaces_only_their_pods():
 
 def test_changed_file_replaces_the_pods():
     source = f"{ROOT}/app.conf"
+    spec = mount_path(source, read_only=True)
     old, new = (
-        Release({"web": mount_path(source)}, paths={source: LocalPath(PathKind.FILE, {"": LocalFile(content)})})
+        Release({"web": spec}, paths={source: LocalPath(PathKind.FILE, {"": LocalFile(content)})})
         for content in (b"old", b"new")
     )
     assert new.read_file("/data") == b"new"
     assert old.get_pod() != new.get_pod()
-    assert ("read-only-copy", "web") in new.notes
 
 
 @pytest.mark.parametrize(

@@ -205,7 +205,7 @@ def test_tenant_egress_follows_reach_setting(reach, address, is_open):
     world = create_world(
         build_node(1), build_node(2, addresses=("172.30.0.12", "203.0.113.7")), tenants={"shop": {"reach": reach}}
     )
-    peers = get_objects(world)["networkpolicy/shop/tenant"]["spec"]["egress"][0]["to"]
+    peers = get_objects(world)["networkpolicy/shop/fairlead-tenant-egress"]["spec"]["egress"][0]["to"]
     blocks = [peer["ipBlock"] for peer in peers if "ipBlock" in peer]
 
     def contains_address(cidr):

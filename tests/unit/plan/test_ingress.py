@@ -279,8 +279,8 @@ def test_request_metrics_arrive_with_an_apply_and_are_closed_to_tenants_and_the_
     cluster = build_cluster(addons=addons, tenants={"shop": {}}, monitoring={"exposeComponents": True})
     objects = converge_objects(World((build_node(1),), replace(cluster, edition=edition)))
     container = objects[DAEMON_SET]["spec"]["template"]["spec"]["containers"][-1]
-    [policy] = (item for name, item in objects.items() if name.startswith("networkpolicy/shop/"))
-    [rule] = (rule for rule in policy["spec"]["egress"] if "fairlead-ingress" in json.dumps(rule))
+    policies = (item["spec"] for name, item in objects.items() if name.startswith("networkpolicy/shop/"))
+    [rule] = (rule for policy in policies for rule in policy["egress"] if "fairlead-ingress" in json.dumps(rule))
     is_new = edition == LATEST_EDITION
 
     assert any(flag.startswith("--metrics.") for flag in container["command"]) == is_new

@@ -173,7 +173,11 @@ def test_speakers_ignore_interfaces_of_a_custom_cni():
 def build_tenant_policies():
     tenants = {"plain": {}, "wide": {"reach": ["::/0", "2001:db8:1::11", "2001:db8:244::/64"], "loadBalancers": 1}}
     objects = build_objects(network=build_network(), tenants=tenants)
-    return {name: objects[f"networkpolicy/{name}/tenant"]["spec"] for name in tenants}
+    return {
+        name: objects[f"networkpolicy/{name}/tenant"]["spec"]
+        | objects[f"networkpolicy/{name}/fairlead-tenant-egress"]["spec"]
+        for name in tenants
+    }
 
 
 def list_allowed_tenants(direction, key, address):
@@ -209,4 +213,5 @@ def test_load_balancer_clients_exclude_pods():
 
 
 def test_ipv4_cluster_ignores_ipv6_addresses_of_nodes():
-    assert "::" not in json.dumps(build_objects(tenants={"shop": {"loadBalancers": 1}})["networkpolicy/shop/tenant"])
+    objects = build_objects(tenants={"shop": {"loadBalancers": 1}})
+    assert "::" not in json.dumps([item for name, item in objects.items() if name.startswith("networkpolicy/shop/")])

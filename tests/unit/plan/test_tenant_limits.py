@@ -296,7 +296,7 @@ NODE_CIDR = f"{build_node().address}/32"
 def test_tenants_reach_the_ingress_ports_only_if_traefik_trusts_no_node(settings, is_open):
     cluster = build_cluster(tenants={"shop": {}}, addons={"ingress": {"hostPorts": True, **settings}})
     world = run(cluster)
-    rules = find_object(world, "networkpolicy/shop/tenant")["spec"]["egress"]
+    rules = find_object(world, "networkpolicy/shop/fairlead-tenant-egress")["spec"]["egress"]
     assert (
         any({"port": 443, "protocol": "TCP"} in rule.get("ports", ()) for rule in rules if "ipBlock" in rule["to"][0])
         == is_open

@@ -52,14 +52,14 @@ def test_unsafe_spec_is_rejected(spec, where):
 def test_tenant_reaches_only_the_ingress_ports_of_the_nodes(edition, ports):
     objects = build_objects(edition, tenants={"shop": {}}, addons={"ingress": {"hostPorts": True}})
     node = {"ipBlock": {"cidr": f"{build_node().address}/32"}}
-    rules = [rule for rule in objects["networkpolicy/shop/tenant"]["spec"]["egress"] if node in rule["to"]]
+    policies = (item["spec"] for name, item in objects.items() if name.startswith("networkpolicy/shop/"))
+    rules = [rule for policy in policies for rule in policy["egress"] if node in rule["to"]]
     assert {port["port"] for rule in rules for port in rule["ports"]} == {6443, *ports}
 
 
 def test_operator_can_connect_to_tenants_but_not_the_reverse():
-    policy = build_objects(tenants={"shop": {}}, tenantOperators={"monitoring": {}})["networkpolicy/shop/tenant"][
-        "spec"
-    ]
+    objects = build_objects(tenants={"shop": {}}, tenantOperators={"monitoring": {}})
+    policy = objects["networkpolicy/shop/tenant"]["spec"] | objects["networkpolicy/shop/fairlead-tenant-egress"]["spec"]
     assert ("monitoring" in json.dumps(policy["ingress"]), "monitoring" in json.dumps(policy["egress"])) == (
         True,
         False,

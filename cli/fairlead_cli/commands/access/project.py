@@ -17,6 +17,8 @@ from fairlead.client.source import build_source
 from fairlead_cli.connection.client import PLAN_TIMEOUT_SECONDS
 from fairlead_cli.connection.lookup import get_cluster, list_nodes
 from fairlead_cli.deploy.session import open_session
+from fairlead_cli.deploy.translation.isolation import POLICY
+from fairlead_cli.deploy.translation.objects import get_name
 from fairlead_cli.deploy.translation.translate import choose_namespace
 from fairlead_cli.framework.bundle_check import ClusterPlan
 from fairlead_cli.framework.operation import OperationRun, format_command, handle_interrupt
@@ -28,6 +30,7 @@ from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plans import format_plan_changes, has_changes
 from fairlead_cli.update.spec_file import write_tenant
 from fairlead_wire.errors import Invalid, Problem, Refused
+from fairlead_wire.kubernetes.network_isolation import POLICY_PREFIX, TENANT_POLICY, is_confined
 from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.kubernetes.spec_text import format_value, read_written_value, write_setting
 from fairlead_wire.reasons import Reason
@@ -105,7 +108,8 @@ class ProjectTenant:
         # The quota exceeds the nodes on purpose, and the namespace is expected to exist.
         expected = {("quota-exceeded", f"cluster/{self.scope.cluster}")}
         expected.add(("protection-removed", f"namespace/{self.scope.name}"))
-        impacts = [impact for impact in plan.impacts if (impact.kind, impact.subject) not in expected]
+        replaced = self._list_replaced_policies(plan)
+        impacts = [impact for impact in plan.impacts if (impact.kind, impact.subject) not in expected | replaced]
         if problems := [Problem("", impact.message) for impact in impacts if _is_unsafe(impact)]:
             raise Refused(
                 f"As a tenant, project {self.scope.name} could stop working or affect others. Nothing was changed.",
@@ -129,6 +133,25 @@ class ProjectTenant:
         if not yes:
             require_consent(f"Add tenant {self.scope.name} to cluster {self.scope.cluster}?")
         self._apply(cluster, source, plan)
+        if replaced:
+            self._delete_open_policies()
+
+    def _list_replaced_policies(self, plan: ClusterPlan) -> set[tuple[str, str]]:
+        """Return the kind and the subject of each conflict with a policy of `fairlead deploy`."""
+        prefix = f"networkpolicy/{self.scope.name}/{POLICY_PREFIX}"
+        return {(impact.kind, impact.subject) for impact in plan.impacts if impact.subject.startswith(prefix)}
+
+    def _delete_open_policies(self, *, is_applied: bool = True) -> None:
+        """Delete the project's NetworkPolicies that would weaken the tenant's, once the tenant's policy exists."""
+        namespace = open_session(self.run.context, self.scope.cluster).open_namespace(self.scope.name)
+        if not is_applied and namespace.get(POLICY, TENANT_POLICY) is None:
+            return
+        policies = [item for item in namespace.list_objects(POLICY, "") if get_name(item).startswith(POLICY_PREFIX)]
+        opened = [policy for policy in policies if not is_confined(policy)]
+        for policy in opened:
+            namespace.delete(POLICY, get_name(policy))
+        if opened and len(opened) < len(policies):
+            print_err("Warning: `networks` does not isolate the project's services until you deploy it again.")
 
     def _describe_effects(self, cluster: clusters_pb2.Cluster) -> list[str]:
         name = self.scope.name
@@ -140,7 +163,7 @@ class ProjectTenant:
             f"  - The credential can read and change the workloads, Secrets and volumes of namespace {name}.",
             f"  - It can publish these domains and their subdomains: {', '.join(self.domains) or 'none'}.{existing}",
             "  - The project's pods can no longer connect to private networks or other namespaces, and other "
-            "namespaces cannot connect to them.",
+            "namespaces cannot connect to them, not even through an external network.",
             f"    To allow a private network, add its CIDR to spec.tenants.{name}.reach.",
         ]
 
@@ -149,6 +172,7 @@ class ProjectTenant:
         lookup = clusters_pb2.GetRevisionRequest(cluster=cluster.name, number=cluster.revision)
         changes = self.run.call(lambda client: client.clusters.GetRevision, lookup).revision.changes
         if not any(path.startswith(f"spec.tenants.{self.scope.name}.") for path in changes):
+            self._delete_open_policies(is_applied=False)
             return
         request = operations_pb2.ListOperationsRequest(cluster=cluster.name, page_size=1)
         latest = self.run.call(lambda client: client.operations.ListOperations, request).operations
@@ -157,6 +181,7 @@ class ProjectTenant:
             self._apply(cluster, *self._plan_stored_spec(cluster))
         elif self.spec_file.exists():
             self._write_file(cluster, cluster.spec_yaml)
+        self._delete_open_policies()
 
     def _plan_stored_spec(self, cluster: clusters_pb2.Cluster) -> tuple[clusters_pb2.ClusterSource, ClusterPlan]:
         """Plan the stored spec with this machine's files. Raises `Refused` if that would create a new revision."""

@@ -41,7 +41,7 @@ _USE_MANIFESTS = "Run this service from a Kubernetes manifest."
 _SUPPORTED_SERVICE_KEYS = {
     "build image platform profiles extends env_file label_file": "Docker Compose evaluates these.",
     "pull_policy=always pull_policy=never pull_policy=missing pull_policy=if_not_present pull_policy=build": "`always` "
-    "pulls the image for each release, and `never` requires a local image.",
+    "also updates the image of a `store`, and `never` requires a local image.",
     "command entrypoint environment working_dir user group_add tty stdin_open read_only init stop_grace_period "
     "cap_add cap_drop extra_hosts dns_opt dns_search shm_size tmpfs": "As in Docker.",
     "container_name hostname links networks.*.aliases": "Other services can resolve these names.",
@@ -53,7 +53,8 @@ _SUPPORTED_SERVICE_KEYS = {
     "expose ports": "The ports at which other services connect. Only a hostname publishes a port.",
     "deploy.endpoint_mode": "With `dnsrr`, the service's name resolves to its containers, on all ports.",
     "scale deploy.replicas deploy.mode=replicated": "The number of containers. Default: 1.",
-    "deploy.update_config.order": "`stop-first` stops the old containers before the new ones start.",
+    "deploy.update_config.order": "`stop-first` stops the old containers before the new ones start. `start-first` "
+    "lets both versions of an `app` use its volume.",
     "cpus mem_limit mem_reservation deploy.resources.limits.cpus deploy.resources.limits.memory "
     "deploy.resources.reservations.cpus deploy.resources.reservations.memory": "Resource limits and requests.",
     "volumes.type=volume volumes.type=bind volumes.type=tmpfs volumes.source volumes.target volumes.read_only "
@@ -63,15 +64,18 @@ _SUPPORTED_SERVICE_KEYS = {
     "security_opt=no-new-privileges security_opt=no-new-privileges:true security_opt=no-new-privileges=true "
     "stop_signal=SIGTERM": "As in Docker.",
     "x-ports": "Publishes a port at a hostname, as in `shop.example.com:8000/https`.",
+    "x-fairlead.role": "Overrides the service's role: `app`, `store`, `job` or `cron`.",
+    "x-fairlead.check_path": "The path that a release requests from the service's hostnames. Default: `/`.",
     "x-fairlead.schedule x-fairlead.time_zone": "Runs the service on a cron schedule. The default time zone is UTC.",
     "x-fairlead.password x-fairlead.user": "Protects the service's hostnames with HTTP basic authentication. The "
     "default user is `staging`.",
 }
 _INEFFECTIVE_SERVICE_KEYS = {
-    "labels annotations deploy.labels": "Labels do not configure the ingress or any other program.",
+    "labels annotations deploy.labels": "Labels do not configure the ingress or any other program. A label "
+    "that restricts access to a site is refused.",
     "logging attach": "Kubernetes stores and rotates the logs.",
     "develop pull_refresh_after": "It applies only to Docker Compose.",
-    "pull_policy": "Images are not pulled on a schedule. Use `always` or `--pull`.",
+    "pull_policy": "Each deployment pulls the images, except those of stores.",
     "stop_signal": "Containers get the image's STOPSIGNAL, or SIGTERM.",
     "ulimits sysctls pids_limit deploy.resources.limits.pids oom_kill_disable oom_score_adj mem_swappiness "
     "memswap_limit storage_opt blkio_config cgroup cgroup_parent cpu_count cpu_percent cpu_period cpu_quota "
@@ -96,7 +100,7 @@ _REFUSED_SERVICE_KEYS = {
     "deploy.placement deploy.mode credential_spec": f"Services cannot select servers or hardware. {_USE_MANIFESTS}",
     "volumes_from": "List the named volumes in each service instead.",
     "volumes.type volumes.image": "Use the type `volume`, `bind` or `tmpfs`.",
-    "external_links": "Connect to a service of another project as SERVICE.PROJECT.",
+    "external_links": "Add both services to an external network, and connect to SERVICE.PROJECT.",
     "pre_start post_start pre_stop": "Move the command to the entrypoint, or to a service that runs once.",
     "provider models": "Docker's plugins do not run in a cluster. Add a service with an image instead.",
 }
@@ -106,7 +110,10 @@ SERVICE_RULES = (
     *_build_rules(Support.REFUSED, _REFUSED_SERVICE_KEYS),
 )
 _SUPPORTED_PROJECT_KEYS = {
-    "name services include version networks.*.name networks.*.driver=bridge": "The project's name is the namespace.",
+    "name services include version": "The project's name is the namespace.",
+    "networks.*.name networks.*.external networks.*.driver=bridge": "Only services with a common network can connect "
+    "to each other. Projects share a network of the same name.",
+    "networks.*.internal": "A service that has only internal networks cannot connect to the internet.",
     "volumes.*.name volumes.*.external volumes.*.driver=local": "An external volume must exist as a "
     "PersistentVolumeClaim.",
     "volumes.*.x-fairlead.size volumes.*.x-fairlead.storage_class": "The size and the StorageClass of a new volume.",
@@ -115,9 +122,8 @@ _SUPPORTED_PROJECT_KEYS = {
     "x-fairlead.directories": "Classifies each mounted directory as `volume`, `files` or `image`.",
 }
 _INEFFECTIVE_PROJECT_KEYS = {
-    "networks.*.driver networks.*.driver_opts networks.*.ipam networks.*.external networks.*.internal "
-    "networks.*.attachable networks.*.enable_ipv4 networks.*.enable_ipv6 networks.*.labels": "All services share the "
-    "cluster's network, and can connect to the internet.",
+    "networks.*.driver networks.*.driver_opts networks.*.ipam networks.*.attachable networks.*.enable_ipv4 "
+    "networks.*.enable_ipv6 networks.*.labels": "The cluster configures the network.",
     "volumes.*.labels configs.*.labels secrets.*.labels": "No program reads these labels.",
 }
 _REFUSED_PROJECT_KEYS = {

@@ -18,6 +18,7 @@ from fairlead_cli.deploy.translation.inputs import (
     PathKind,
     Project,
 )
+from fairlead_cli.deploy.translation.locations import PLACEHOLDER, format_path
 from fairlead_cli.deploy.translation.objects import HELPER_IMAGE, HELPER_RESOURCES, build_secret, get_name
 from fairlead_cli.deploy.translation.process import escape_arguments, format_bytes
 from fairlead_cli.deploy.translation.services import Service, ServiceKind
@@ -50,8 +51,8 @@ done
 class Mounts:
     """Collects the mounts of one service.
 
-    `volumes` and `mounts` are the fields of the pod and its container. `writes_volume` is whether the service can
-    write to a persistent volume.
+    `volumes` and `mounts` are the fields of the pod and its container. `written_claims` has the persistent volumes
+    to which the service can write.
     """
 
     def __init__(self, project: Project, service: Service, volumes: Volumes, findings: Findings) -> None:
@@ -65,7 +66,7 @@ class Mounts:
         self._seeded: dict[str, str] = {}
         self._unmounted: set[str] = set()
         self._numbers = itertools.count()
-        self.writes_volume = False
+        self.written_claims: set[str] = set()
         self._add_all()
 
     def _add_all(self) -> None:
@@ -96,7 +97,8 @@ class Mounts:
     def _mount_claim(self, claim: str, entry: Document, sub_path: str) -> None:
         self._volumes[f"volume-{claim}"] = {"persistentVolumeClaim": {"claimName": claim}}
         self._mount(f"volume-{claim}", entry["target"], entry.get("read_only"), sub_path)
-        self.writes_volume |= not entry.get("read_only")
+        if not entry.get("read_only"):
+            self.written_claims.add(claim)
 
     def _add_volume(self, entry: Document) -> None:
         service = self._service
@@ -134,7 +136,7 @@ class Mounts:
 
     def _add_bind(self, entry: Document) -> None:
         source = entry["source"]
-        shown = self._format_path(source)
+        shown = format_path(self._project, source)
         local = self._project.paths.get(source) or LocalPath(PathKind.MISSING)
         use = self._persistent.get_directory_use(source)
         if use is DirectoryUse.IMAGE:
@@ -151,18 +153,59 @@ class Mounts:
             message = f"Services cannot mount {shown} of their server. Remove the mount, or use a Kubernetes manifest."
             self._findings.refuse(self._service.format_key("volumes"), message)
         elif use is DirectoryUse.FILES or local.kind is PathKind.FILE or self._is_only_read(source, local):
-            self._add_files(self._service.format_key("volumes"), shown, local, entry["target"])
-            if not entry.get("read_only"):
-                self._findings.add_note("read-only-copy", self._service.name, f"Its copy of {shown} is read-only.")
+            self._add_copy(entry, shown, local)
         else:
             self._findings.refuse(f"x-fairlead.directories.{shown}", self._describe_choices(shown, local))
+
+    def _add_copy(self, entry: Document, shown: str, local: LocalPath) -> None:
+        key = self._service.format_key("volumes")
+        if not self._check_copy(entry["source"], local):
+            return
+        if not entry.get("read_only") and self._persistent.get_directory_use(entry["source"]) is DirectoryUse.FILES:
+            self._findings.add_note("read-only-copy", self._service.name, f"Its copy of {shown} is read-only.")
+        elif not entry.get("read_only"):
+            self._findings.refuse(
+                key,
+                f"Change the mount to `{shown}:{entry['target']}:ro`, because the service gets a read-only copy. "
+                "If the service writes to the file, as to a database, mount a volume at its directory instead.",
+            )
+        self._add_files(key, shown, local, entry["target"])
+
+    def _check_copy(self, source: str, local: LocalPath) -> bool:
+        """Return whether a path can be copied. An outside path and a directory with private files require an entry."""
+        if self._persistent.get_directory_use(source) is DirectoryUse.FILES:
+            if local.outside:
+                message = f"It gets a copy of {local.outside} from this machine, which is outside the project."
+                self._findings.add_note("outside-project", self._service.name, message)
+            return True
+        if local.outside:
+            cause = f"{local.outside}, which is outside the project"
+            alternative = "move it into the project"
+        elif private := self._list_private_files(source, local):
+            cause = f"a directory that contains {', '.join(private)}"
+            alternative = "mount a subdirectory with only the files that the service needs"
+        else:
+            return True
+        shown = format_path(self._project, source)
+        self._findings.refuse(
+            f"x-fairlead.directories.{shown}",
+            f"Service {self._service.name} mounts {cause}. To upload it from each machine that deploys, add "
+            f"`{shown}: files` to this top-level key. Otherwise, {alternative}.",
+        )
+        return False
+
+    def _list_private_files(self, source: str, local: LocalPath) -> list[str]:
+        """Return the project's env files and `.git` in a directory, which a web server would publish."""
+        names = [name for name in local.files if name and posixpath.join(source, name) in self._project.env_files]
+        return [*names, ".git"] if any(".git" in name.split("/") for name in local.files) else names
 
     def _is_only_read(self, source: str, local: LocalPath) -> bool:
         """Return whether a directory has files that can be copied, and no service can write in it."""
         entries = (entry for spec in self._project.services.values() for entry in get_list(spec, "volumes"))
         written = (f"{item['source']}/" for item in entries if item.get("type") == "bind" and not item.get("read_only"))
         is_written = any(path.startswith(f"{source}/") or f"{source}/".startswith(path) for path in written)
-        return bool(local.files) and not local.failure and not is_written
+        has_files = any(not name.endswith(f"/{PLACEHOLDER}") for name in local.files)
+        return has_files and not local.failure and not is_written
 
     def _describe_choices(self, shown: str, local: LocalPath) -> str:
         state = (
@@ -172,16 +215,9 @@ class Mounts:
         )
         return (
             f"Service {self._service.name} mounts {shown}, which {state}. Set this top-level key to `volume` if it "
-            f"contains data (the volume {name_directory_volume(shown)}), to `files` for a read-only copy, or to "
-            "`image` if the image has the files."
+            f"contains data (the volume {name_directory_volume(shown)}), to `files` for a read-only copy from this "
+            "machine, or to `image` if the image has the files."
         )
-
-    def _format_path(self, path: str) -> str:
-        """Return a path as a Compose file would have it."""
-        relative = posixpath.relpath(path, self._project.directory)
-        if relative.startswith("../../") or posixpath.commonpath((path, self._project.directory)) == "/":
-            return path
-        return relative if relative.partition("/")[0] in (".", "..") else f"./{relative}"
 
     def _add_config(self, section: str, entry: Document) -> None:
         name = entry["source"]
@@ -195,6 +231,8 @@ class Mounts:
         local = self._project.paths.get(source) or LocalPath(PathKind.MISSING)
         if text is not None:
             local = LocalPath(PathKind.FILE, {"": LocalFile(text.encode())})
+        elif not self._check_copy(source, local):
+            return
         target = posixpath.join("/run/secrets" if section == "secrets" else "/", entry.get("target") or name)
         mode = entry.get("mode") or 0
         mode = int(mode, 8) if isinstance(mode, str) else mode

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from fairlead_cli.deploy.translation.findings import Findings
@@ -24,6 +24,11 @@ MAX_SERVICE_PORTS = 50
 MIN_MENTIONED_PORT = 80
 """A smaller number after a name is usually a version, as in "postgres:16"."""
 _ADDRESS = re.compile(r"(?<![\w.-])([\w.-]{1,63}):([0-9]{2,5})(?![\w@])", re.ASCII)
+_HOST = re.compile(
+    r"""(?:://|@|(?:host|hostname|server|addr|address)["']?[=:\s]+["']?|\s-h\s*)([\w.-]+)(?![\w.@-]|:[^\s/@]*@)""",
+    re.ASCII | re.IGNORECASE,
+)
+_QUALIFIED_HOST = re.compile(r"(?<![\w./-])[\w-]{1,63}\.[\w.-]+", re.ASCII)
 _DNS_NAME = re.compile(r"[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?")
 _PORT_VARIABLE = re.compile(r"PORT(_|$)", re.IGNORECASE)
 
@@ -39,7 +44,7 @@ class Addresses:
 def find_addresses(project: Project, services: Sequence[Service]) -> dict[str, Addresses]:
     """Return the addresses of each service, by its name in Compose."""
     mentions: dict[str, set[int]] = defaultdict(set)
-    for text in _list_texts(project, services):
+    for text in list_texts(project, services):
         for name, port in _ADDRESS.findall(text):
             if MIN_MENTIONED_PORT <= int(port) <= MAX_PORT:
                 mentions[name.lower()].add(int(port))
@@ -55,10 +60,20 @@ def find_addresses(project: Project, services: Sequence[Service]) -> dict[str, A
     return addresses
 
 
-def _list_texts(project: Project, services: Sequence[Service]) -> Iterator[str]:
+def find_hosts(texts: Iterable[str]) -> set[str]:
+    """Return the possible hosts in texts. A single word such as `postgres` counts only where a host is expected."""
+    hosts: set[str] = set()
+    for text in texts:
+        hosts.update(name for name, port in _ADDRESS.findall(text) if int(port) >= MIN_MENTIONED_PORT)
+        hosts.update(_HOST.findall(text), _QUALIFIED_HOST.findall(text))
+    return {_to_service_name(host).rstrip(".") for host in hosts}
+
+
+def list_texts(project: Project, services: Sequence[Service]) -> Iterator[str]:
+    """Yield the variables, commands and files in which a project can name a host."""
     for service in services:
-        yield from service.environment.values()
-        yield from (*get_list(service.spec, "command"), *get_list(service.spec, "entrypoint"))
+        yield from (f"{name}={value}" for name, value in service.environment.items())
+        yield " ".join((*get_list(service.spec, "entrypoint"), *get_list(service.spec, "command")))
     yield from (config.get("content", "") for config in get_map(project.document, "configs").values())
     # The local data of a volume differs between machines, and is not deployed.
     volumes = Volumes(project, Findings())
@@ -76,8 +91,6 @@ class Network:
         self._findings = findings
         self.addresses = find_addresses(project, services)
         self._owners = {_to_service_name(service.name): service.name for service in services}
-        if len({tuple(sorted(get_map(service.spec, "networks"))) for service in services}) > 1:
-            findings.add_note("no-effect", "", "`networks` does not isolate the services from each other.")
 
     def build_services(self, service: Service, sites: Sequence[Site]) -> Iterator[Document]:
         """Yield a Service for each name of a service."""

@@ -33,6 +33,7 @@ API_VERSIONS = {
     "PersistentVolumeClaim": "v1",
     "Pod": "v1",
     "Secret": "v1",
+    "ConfigMap": "v1",
     "Service": "v1",
     "Event": "v1",
     "LimitRange": "v1",
@@ -42,6 +43,7 @@ API_VERSIONS = {
     "Job": "batch/v1",
     "CronJob": "batch/v1",
     "Ingress": "networking.k8s.io/v1",
+    "NetworkPolicy": "networking.k8s.io/v1",
     "Lease": "coordination.k8s.io/v1",
 }
 

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import copy
 import math
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fairlead_cli.deploy.translation import password, process
+from fairlead_cli.deploy.translation.arguments import hide_arguments
 from fairlead_cli.deploy.translation.findings import Findings
-from fairlead_cli.deploy.translation.inputs import Document, Target
+from fairlead_cli.deploy.translation.inputs import Document, Project, Target
 from fairlead_cli.deploy.translation.mounts import Mounts
 from fairlead_cli.deploy.translation.network import Addresses
-from fairlead_cli.deploy.translation.objects import build_labels
+from fairlead_cli.deploy.translation.objects import TEMPLATE_LABEL, build_labels, get_label
 from fairlead_cli.deploy.translation.probes import build_probes, find_health_command
-from fairlead_cli.deploy.translation.services import Service, ServiceKind, parse_seconds
+from fairlead_cli.deploy.translation.services import Role, Service, ServiceKind, parse_seconds
 from fairlead_cli.deploy.translation.sites import SitePorts, normalize_hostname
+from fairlead_cli.deploy.translation.writers import make_single_writer
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
 from fairlead_wire.util.hosts import is_host, is_host_name
 
@@ -23,6 +26,8 @@ PRE_STOP_SECONDS = 5
 """A stopping pod serves until no node sends it requests."""
 STOP_FIRST_PRE_STOP_SECONDS = 1
 """Without another pod, the delay only lengthens the outage."""
+HELD_PRE_STOP_SECONDS = 3
+"""A site finishes the requests that have arrived before the ingress starts to hold new ones."""
 MAX_SURGE = 2
 """Two replicas are replaced in one step. Under a quota, the second new pod may not fit."""
 DOCKER_STOP_GRACE_PERIOD = "10s"
@@ -39,12 +44,14 @@ class Pod:
     """The pod template of a service, and its Secrets.
 
     `stops_first` is whether two versions cannot run together. Otherwise, `surge` new pods start at a time.
+    `running_version` is the template label of the running pod, if the user has changed nothing in it.
     """
 
     template: Document
     secrets: Sequence[Document]
     stops_first: bool
     surge: int
+    running_version: str
 
 
 @dataclass(frozen=True)
@@ -52,15 +59,14 @@ class PodBuilder:
     """Builds the pods of one project."""
 
     namespace: str
+    project: Project
     target: Target
     findings: Findings
 
-    def build(self, service: Service, mounts: Mounts, ports: SitePorts, addresses: Addresses) -> Pod:
+    def build(self, service: Service, role: Role, mounts: Mounts, ports: SitePorts, addresses: Addresses) -> Pod:
         """Return the pod of a service with these published ports."""
         salt = self.target.salt
-        stops_first = (
-            mounts.writes_volume or get_field(service.spec, "deploy", "update_config", "order") == "stop-first"
-        )
+        stops_first = self._choose_stops_first(service, role, bool(mounts.written_claims))
         container, secrets = self._build_container(service)
         spec, file_secrets = mounts.build(self.namespace, salt, container)
         main = spec["containers"][0]
@@ -74,8 +80,10 @@ class PodBuilder:
             main["ports"] = [{"name": name, "containerPort": port} for port, name in port_names.items()]
         delay = 0
         if service.kind is ServiceKind.SERVER:
-            main |= build_probes(service, ports.published, addresses.mentioned_ports)
-            delay = STOP_FIRST_PRE_STOP_SECONDS if stops_first else PRE_STOP_SECONDS
+            main |= build_probes(service, role, ports.sites)
+            delay = PRE_STOP_SECONDS
+            if stops_first:
+                delay = HELD_PRE_STOP_SECONDS if port_names else STOP_FIRST_PRE_STOP_SECONDS
             for item in spec["containers"]:
                 item["lifecycle"] = {"preStop": {"sleep": {"seconds": delay}}}
         grace_period = parse_seconds(service.spec.get("stop_grace_period") or DOCKER_STOP_GRACE_PERIOD)
@@ -83,11 +91,32 @@ class PodBuilder:
         spec |= self._build_host_fields(service) | self._build_name_fields(service, addresses, stops_first)
         surge = 1 if self.target.memory_quota_bytes else MAX_SURGE
         metadata = {"labels": build_labels(service.object_name), **ports.to_metadata()}
-        return Pod({"metadata": metadata, "spec": spec}, [*secrets, *file_secrets], stops_first, surge)
+        template = {"metadata": metadata, "spec": spec}
+        if service.kind is ServiceKind.SERVER and stops_first and mounts.written_claims and service.replicas == 1:
+            template = make_single_writer(template)
+        substitutions = self.project.command_substitutions.get(service.name, {})
+        hidden, hidden_secrets = hide_arguments(self.namespace, service, main, substitutions, salt)
+        final = {**template, "spec": {**template["spec"], "containers": [hidden, *spec["containers"][1:]]}}
+        version = self._find_running_version(service, (template, final))
+        return Pod(final, [*secrets, *file_secrets, *hidden_secrets], stops_first, surge, version)
+
+    def _find_running_version(self, service: Service, forms: Sequence[Document]) -> str:
+        """Return the running template's label if that template differs from one of these only in its defaults."""
+        running = self.target.templates.get(service.object_name)
+        is_equal = running is not None and _strip_defaults(running) in map(_strip_defaults, forms)
+        return get_label(running or {}, TEMPLATE_LABEL) if is_equal else ""
+
+    def _choose_stops_first(self, service: Service, role: Role, writes_volume: bool) -> bool:
+        order = get_field(service.spec, "deploy", "update_config", "order")
+        if role is not Role.STORE:
+            return order == "stop-first" or (writes_volume and order != "start-first")
+        if order == "start-first":  # Files for Docker Swarm often give this key to all services.
+            message = "`start-first` has no effect, because two versions of a store would corrupt its data."
+            self.findings.add_note("no-effect", service.name, message)
+        return True
 
     def _build_container(self, service: Service) -> tuple[Document, list[Document]]:
         variables, secrets = process.build_environment(self.namespace, service, self.target.salt, self.findings)
-        process.note_secret_arguments(service, find_health_command(service), self.findings)
         container = {
             "name": service.object_name,
             "image": service.image.reference,
@@ -156,6 +185,21 @@ class PodBuilder:
                 message = f"`extra_hosts` has no effect for {name}. It requires a valid hostname and an IP address."
                 self.findings.add_note("no-effect", service.name, message)
         return hosts
+
+
+def _strip_defaults(template: Document) -> Document:
+    """Return a pod's spec without the fields that Fairlead chooses. A new default must not restart a database."""
+    spec: Document = copy.deepcopy(template["spec"])
+    spec.pop("affinity", None)
+    spec["terminationGracePeriodSeconds"] -= (
+        get_field(spec["containers"][0], "lifecycle", "preStop", "sleep", "seconds") or 0
+    )
+    for container in spec["containers"]:
+        container.pop("lifecycle", None)
+        container.pop("startupProbe", None)
+        if get_field(container, "readinessProbe", "tcpSocket"):
+            del container["readinessProbe"]
+    return spec
 
 
 def _build_host_aliases(addresses: dict[str, str]) -> list[Document]:

@@ -20,8 +20,6 @@ MEMORY_QUOTA_PARTS = 8
 MAX_ID = 2**31 - 1
 _SECRET_KEY = re.compile(r"(?!\.\.?$|\.\.)[\w.-]{1,253}", re.ASCII)
 _VARIABLE_NAME = re.compile(r"[ -<>-~]+")
-_SECRET_NAME = re.compile("PASS|SECRET|TOKEN", re.IGNORECASE)
-_SECRET_OPTION = re.compile(r"--[a-z-]{0,20}(pass|password|secret|token)[ =][^$\s\"'-]")
 _COPIED_KEYS = {"working_dir": "workingDir", "tty": "tty", "stdin_open": "stdin"}
 
 
@@ -46,15 +44,6 @@ def build_command(service: Service, findings: Findings) -> Document:
             )
     parts = {"command": entrypoint, "args": arguments}
     return fields | {name: escape_arguments(value) for name, value in parts.items() if value}
-
-
-def note_secret_arguments(service: Service, health_command: Iterable[str], findings: Findings) -> None:
-    """Warn about a password in a command. Unlike a variable, a command is not stored in a Secret."""
-    text = " ".join((*get_list(service.spec, "entrypoint"), *get_list(service.spec, "command"), *health_command))
-    secrets = (value for name, value in service.environment.items() if _SECRET_NAME.search(name) and value[5:])
-    if _SECRET_OPTION.search(text) or any(value in text for value in secrets):
-        message = "Read-only users can see the password in its command. Use a shell and `$$VARIABLE` instead."
-        findings.add_note("secret-in-command", service.name, message)
 
 
 def build_environment(

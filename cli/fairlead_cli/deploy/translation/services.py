@@ -1,13 +1,11 @@
-"""One service of a project: its kind, its ports, and its place in the start order."""
+"""One service of a project: its kind of workload and its ports."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from graphlib import CycleError, TopologicalSorter
-from posixpath import splitext
 
 from fairlead_cli.deploy.translation.findings import Findings
 from fairlead_cli.deploy.translation.inputs import Document, Image, Project
@@ -16,6 +14,7 @@ from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
 
 MAX_SERVICES = 100
 MAX_PORT = 65535
+ROLE_LABEL = "fairlead.dev/role"
 COMPLETED = "service_completed_successfully"
 _PORT_RANGE = re.compile(r"(?:.*:)?(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp))?", re.IGNORECASE)
 _DURATION_PART = re.compile(r"([\d.]+)(h|ms|m|s|[uµ]s|ns)")
@@ -33,6 +32,22 @@ class ServiceKind(StrEnum):
     SCHEDULED = "CronJob"
 
 
+class Role(StrEnum):
+    """The treatment of a service in a release. An undo never returns a `STORE` to an older image."""
+
+    APP = "app"
+    STORE = "store"
+    JOB = "job"
+    CRON = "cron"
+
+
+_ALLOWED_ROLES = {
+    ServiceKind.SERVER: ((Role.APP, Role.STORE), "Use `app`, `store` or `job`, or `cron` with a `schedule`."),
+    ServiceKind.ONE_TIME: ((Role.JOB,), "Another service waits until this one has completed. Use `job`."),
+    ServiceKind.SCHEDULED: ((Role.CRON,), "The service has a `schedule`. Use `cron`."),
+}
+
+
 @dataclass(frozen=True)
 class Service:
     """A service with its image. `name` is its name in Compose, and `needed_by` has the services that depend on it."""
@@ -47,6 +62,11 @@ class Service:
     def object_name(self) -> str:
         """The name of the service in Kubernetes."""
         return to_object_name(self.name)
+
+    @property
+    def declared_role(self) -> Role | None:
+        """The role in `x-fairlead`, if it is valid."""
+        return next((role for role in Role if role == self.get_extension("role")), None)
 
     @property
     def replicas(self) -> int:
@@ -96,6 +116,7 @@ def read_services(project: Project, images: Mapping[str, Image], findings: Findi
         if not all(item.get("target") for item in get_list(spec, "ports")):
             findings.refuse(service.format_key("ports"), f"Use a `target` from 1 to {MAX_PORT}.")
             findings.raise_refusals()
+        _check_role(service, findings)
         _note_restarts(service, findings)
     return list(services.values())
 
@@ -107,91 +128,23 @@ def _note_restarts(service: Service, findings: Findings) -> None:
         findings.add_note("always-restarts", service.name, message)
 
 
-def _choose_kind(spec: Document, conditions: Iterable[object]) -> ServiceKind:
+def _choose_kind(spec: Document, conditions: Collection[object]) -> ServiceKind:
+    role = get_field(spec, "x-fairlead", "role")
     if get_field(spec, "x-fairlead", "schedule") is not None:
         return ServiceKind.SCHEDULED
     never_restarts = spec.get("restart") == "no" or get_field(spec, "deploy", "restart_policy", "condition") == "none"
     check = get_map(spec, "healthcheck")
     has_health_check = check and not check.get("disable") and check.get("test") != ["NONE"]
-    is_server = has_health_check or any(spec.get(key) for key in ("ports", "expose", "x-ports"))
-    if COMPLETED in conditions or (never_restarts and not is_server):
+    is_server = role or has_health_check or any(spec.get(key) for key in ("ports", "expose", "x-ports"))
+    if role == Role.JOB or COMPLETED in conditions or (never_restarts and not is_server):
         return ServiceKind.ONE_TIME
     return ServiceKind.SERVER
 
 
-def order_services(services: Sequence[Service], published: Set[str], findings: Findings) -> list[list[Service]]:
-    """Return groups of services that can start together, in dependency order.
-
-    Compose starts independent services at the same time, so many files omit dependencies. Databases therefore come
-    first, then one-time services such as migrations, then the others. A site that no service needs is in the last
-    group, because it may be a proxy that is not ready without its backend.
-    """
-    by_name = {service.name: service for service in services}
-    needs = _list_needs(services, published)
-    sorter = TopologicalSorter(needs)
-    try:
-        sorter.prepare()
-    except CycleError:
-        findings.refuse("services", "The services depend on each other in a cycle. Remove one `depends_on`.")
-        return []
-    groups: list[set[str]] = []
-    while ready := sorter.get_ready():
-        groups.append(set(ready))
-        sorter.done(*ready)
-    last = published - set().union(*needs.values())
-    groups = [*(group - last for group in groups[:-1]), groups[-1].union(last)]
-    return [[by_name[name] for name in sorted(group)] for group in groups if group]
-
-
-def _list_needs(services: Sequence[Service], published: Set[str]) -> dict[str, set[str]]:
-    """Return the services that must be ready before each service."""
-    names = {service.name for service in services}
-    needs = {service.name: get_map(service.spec, "depends_on").keys() & names for service in services}
-    one_time = [service for service in services if service.kind is ServiceKind.ONE_TIME]
-    jobs = [service.name for service in one_time]
-    databases = {service.name for service in services if _looks_like_database(service, one_time)} - published
-    early = set(jobs) | databases if jobs else set()
-    while missing := set().union(*(needs[name] for name in early)) - early:
-        early |= missing
-    extra = dict.fromkeys(names - early, early) | dict.fromkeys(jobs, databases)
-    return {name: needed | extra.get(name, set()) for name, needed in needs.items()}
-
-
-def _looks_like_database(service: Service, one_time: Sequence[Service]) -> bool:
-    """Return whether a service stores data that the one-time services can need, and needs nothing itself."""
-    if service.kind is not ServiceKind.SERVER or service.spec.get("depends_on"):
-        return False
-    volumes = _list_volumes(service)
-    data_paths = [f"{path.rstrip('/')}/" for path in get_map(service.image.config, "Volumes")]
-    # A job can prepare a volume. A mounted directory outside the image's own volumes usually has only scripts.
-    scripts = {
-        item["source"]
-        for item in get_list(service.spec, "volumes")
-        if item["type"] == "bind" and data_paths and not _overlaps(item["target"], data_paths)
-    }
-    is_prepared = any((volumes - scripts) & _list_volumes(job) for job in one_time)
-    return bool(volumes or data_paths) and not is_prepared and not _is_application(service, one_time)
-
-
-def _overlaps(target: str, directories: Sequence[str]) -> bool:
-    """Return whether a mount is inside or above one of these directories, which end with a slash."""
-    path = f"{target.rstrip('/')}/"
-    return any(path.startswith(directory) or directory.startswith(path) for directory in directories)
-
-
-def _is_application(service: Service, one_time: Sequence[Service]) -> bool:
-    """Return whether a service runs the project's own code, which needs the migrations."""
-    shares_image = any(job.image.source == service.image.source for job in one_time)
-    if build := service.spec.get("build"):
-        shares_code = shares_image and (service.has_own_command or not service.image.config.get("Volumes"))
-        return shares_code or not service.needed_by or any(job.spec.get("build") == build for job in one_time)
-    return shares_image and service.has_own_command
-
-
-def _list_volumes(service: Service) -> set[str]:
-    """Return the sources of the mounts that can have data. A mounted path with an extension is usually a file."""
-    writable = (item for item in get_list(service.spec, "volumes") if item.get("source") and not item.get("read_only"))
-    return {item["source"] for item in writable if item["type"] == "volume" or not splitext(item["source"])[1]}
+def _check_role(service: Service, findings: Findings) -> None:
+    allowed, reason = _ALLOWED_ROLES[service.kind]
+    if service.get_extension("role") not in (None, *allowed):
+        findings.refuse(service.format_key("x-fairlead.role"), reason)
 
 
 def parse_ports(texts: Iterable[str]) -> list[Port]:

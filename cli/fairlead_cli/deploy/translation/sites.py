@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fairlead_cli.deploy.translation.findings import Findings
 from fairlead_cli.deploy.translation.inputs import Document
@@ -16,10 +16,12 @@ from fairlead_cli.deploy.translation.objects import (
     get_pod_template,
 )
 from fairlead_cli.deploy.translation.services import MAX_PORT, Service, ServiceKind, select_tcp
-from fairlead_wire.kubernetes.object_fields import get_annotations
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, get_list
 from fairlead_wire.util.hosts import is_host_name
 
 MAX_HOSTNAME_LENGTH = 240
+CHECK_PATH_ANNOTATION = "fairlead.dev/check-path"
+CHECK_PATH = re.compile(r"/[!-~]{0,1000}")
 _X_PORT = re.compile(r"([^:/]+):([0-9]{1,5})(?:/(https?))?", re.IGNORECASE)
 _DESTINATION = re.compile(r"([^:]*)(?::([0-9]{1,5}))?")
 _TLS_PROXIES = re.compile(r"traefik|caddy|certbot|nginx-proxy|\bswag\b")
@@ -29,12 +31,13 @@ _PLAIN_HTTP = {"traefik.ingress.kubernetes.io/router.entrypoints": "web"}
 
 @dataclass(frozen=True)
 class Site:
-    """A hostname with the service and the port that serve it."""
+    """A hostname with the service and the port that serve it. A release requests `check_path`."""
 
     hostname: str
     service: str
     port: int
     scheme: str = "https"
+    check_path: str = "/"
 
 
 def normalize_hostname(text: str) -> str:
@@ -59,7 +62,15 @@ def choose_sites(services: Sequence[Service], hosts: Mapping[str, str], findings
         for site in _read_x_ports(service, findings):
             if sites.setdefault(site.hostname, site) != site:
                 findings.refuse(service.format_key("x-ports"), f"{site.hostname} is used twice. Remove one entry.")
-    return [sites[hostname] for hostname in sorted(sites)]
+    paths = {service.name: _read_check_path(service, findings) for service in services}
+    return [replace(site, check_path=paths[site.service]) for _, site in sorted(sites.items())]
+
+
+def _read_check_path(service: Service, findings: Findings) -> str:
+    path = service.get_extension("check_path") or "/"
+    if not CHECK_PATH.fullmatch(path):
+        findings.refuse(service.format_key("x-fairlead.check_path"), "Use a path such as /health, with URL encoding.")
+    return path
 
 
 def _read_x_ports(service: Service, findings: Findings) -> Iterator[Site]:
@@ -109,9 +120,9 @@ def _select_services(name: str, servers: Sequence[Service]) -> list[Service]:
 
 @dataclass(frozen=True)
 class SitePorts:
-    """The published ports of one service. `names` also has the ports that an earlier release published."""
+    """The sites of one service, and the names of their ports. `names` also has those of an earlier release."""
 
-    published: Sequence[int]
+    sites: Sequence[Site]
     names: Mapping[int, str]
 
     def to_metadata(self) -> Document:
@@ -132,7 +143,7 @@ def name_site_ports(sites: Sequence[Site], previous: Mapping[int, str]) -> SiteP
     for port in (port for port in published if port not in previous):
         fresh = f"http-{len(names) + 1}" if names else "http"
         names[port] = names.pop(unused.pop(0)) if unused else fresh
-    return SitePorts(published, dict(sorted(names.items())))
+    return SitePorts(sites, dict(sorted(names.items())))
 
 
 def read_port_names(objects: Iterable[Document]) -> dict[str, dict[int, str]]:
@@ -164,6 +175,8 @@ def build_ingresses(namespace: str, service: Service, sites: Sequence[Site], por
         annotations = dict(_PLAIN_HTTP) if site.scheme == "http" else {}
         if service.get_extension("password"):
             annotations[PASSWORD_ANNOTATION] = "true"
+        if site.check_path != "/":
+            annotations[CHECK_PATH_ANNOTATION] = site.check_path
         if annotations:
             ingress["metadata"]["annotations"] = annotations
         yield ingress
@@ -186,6 +199,12 @@ def note_exposure(service: Service, sites: Sequence[Site], findings: Findings) -
             "The cluster's ingress handles HTTPS, and sends plain HTTP. Turn off this service's TLS and redirects."
         )
         findings.add_note("own-tls-proxy", service.name, message)
+
+
+def get_backend(ingress: Document) -> str:
+    """Return the name of the Service to which a project's Ingress leads."""
+    paths = (path for rule in get_list(ingress, "spec", "rules") for path in get_list(rule, "http", "paths"))
+    return str(get_field(next(paths, None), "backend", "service", "name"))
 
 
 def is_plain_http(ingress: Document) -> bool:

@@ -9,12 +9,15 @@ from dataclasses import dataclass
 
 from fairlead_cli.deploy.translation.findings import Findings, Note
 from fairlead_cli.deploy.translation.inputs import Document, Image, Project, Target
+from fairlead_cli.deploy.translation.isolation import build_isolation, fit_isolation
 from fairlead_cli.deploy.translation.keys import check_keys
 from fairlead_cli.deploy.translation.mounts import Mounts
 from fairlead_cli.deploy.translation.network import Network
 from fairlead_cli.deploy.translation.objects import get_name, list_claims, to_namespace
 from fairlead_cli.deploy.translation.pods import Pod, PodBuilder
-from fairlead_cli.deploy.translation.services import Service, ServiceKind, order_services, read_services
+from fairlead_cli.deploy.translation.protective_labels import check_labels
+from fairlead_cli.deploy.translation.roles import choose_roles, order_services
+from fairlead_cli.deploy.translation.services import Role, Service, ServiceKind, read_services
 from fairlead_cli.deploy.translation.sites import (
     Site,
     build_ingresses,
@@ -61,55 +64,67 @@ def translate_project(project: Project, images: Mapping[str, Image], target: Tar
     all_sites = choose_sites(services, target.hosts, findings)
     volumes = Volumes(project, findings)
     network = Network(namespace, project, services, findings)
-    builder = PodBuilder(namespace, target, findings)
+    builder = PodBuilder(namespace, project, target, findings)
+    published = {site.service for site in all_sites}
+    check_labels(services, published, findings)
+    mounts = {service.name: Mounts(project, service, volumes, findings) for service in services}
+    claims = {name: item.written_claims for name, item in mounts.items()}
+    roles = choose_roles(services, published, claims, findings)
     pods: dict[str, Pod] = {}
-    foundation: list[Document] = []
+    foundation = build_isolation(namespace, project, services, target, findings)
     routes: list[Document] = []
     for service in services:
         sites = [site for site in all_sites if site.service == service.name]
-        mounts = Mounts(project, service, volumes, findings)
         ports = name_site_ports(sites, target.port_names.get(service.object_name, {}))
-        pod = builder.build(service, mounts, ports, network.addresses[service.name])
+        pod = builder.build(service, roles[service.name], mounts[service.name], ports, network.addresses[service.name])
         pods[service.name] = pod
         foundation += pod.secrets
         if service.kind is ServiceKind.SERVER:
             foundation += (*network.build_services(service, sites), *build_site_services(namespace, service, ports))
+            _note_availability(service, pod, sites, findings)
         routes += build_ingresses(namespace, service, sites, ports)
         note_exposure(service, sites, findings)
-        _note_availability(service, pod, sites, findings)
     shared = group_shared_claims([list_claims(pod.template) for pod in pods.values()])
-    groups = order_services(services, {site.service for site in all_sites}, findings)
+    groups = order_services(services, roles, published, claims, findings)
     stages = [
         [*volumes.build_claims(namespace, target), *foundation],
-        [build_placement_job(namespace, claims) for claims in shared],
-        *_build_workload_stages(namespace, groups, pods, findings),
+        [build_placement_job(namespace, group) for group in shared],
+        *_build_workload_stages(namespace, groups, roles, pods, findings),
         routes,
     ]
     _check_unique_names(foundation, findings)
     findings.raise_refusals()
-    return Translation([stage for stage in stages if stage], list(dict.fromkeys(findings.notes)))
+    return Translation(fit_isolation(stages, target), list(dict.fromkeys(findings.notes)))
 
 
 def _build_workload_stages(
-    namespace: str, groups: Sequence[Sequence[Service]], pods: Mapping[str, Pod], findings: Findings
+    namespace: str,
+    groups: Sequence[Sequence[Service]],
+    roles: Mapping[str, Role],
+    pods: Mapping[str, Pod],
+    findings: Findings,
 ) -> list[list[Document]]:
     def build(service: Service) -> Document:
         dependencies = get_map(service.spec, "depends_on").items()
-        restart_with = [pods[name].template for name, entry in dependencies if entry.get("restart") and name in pods]
-        return build_workload(namespace, service, pods[service.name], restart_with, findings)
+        restart_with = [pods[name] for name, entry in dependencies if entry.get("restart") and name in pods]
+        return build_workload(namespace, service, roles[service.name], pods[service.name], restart_with, findings)
 
     return [list(map(build, group)) for group in groups]
 
 
 def _note_availability(service: Service, pod: Pod, sites: Sequence[Site], findings: Findings) -> None:
-    if sites and not pod.stops_first and service.replicas == 1:
+    if sites and not list_claims(pod.template) and not pod.stops_first and service.replicas == 1:
         findings.add_note("one-replica", service.name, "Set `deploy.replicas: 2` to keep serving if a server fails.")
-    if service.kind is ServiceKind.SERVER and "readinessProbe" not in pod.template["spec"]["containers"][0]:
+    container = pod.template["spec"]["containers"][0]
+    if "startupProbe" not in container:
         message = (
             "The service counts as ready if it keeps running. Add a `healthcheck` to detect other failures, or "
             '`restart: "no"` if it should run once.'
         )
         findings.add_note("no-probe", service.name, message)
+    elif "readinessProbe" not in container and service.has_own_command:
+        message = "A release waits until it listens on a port. If it never does, set `healthcheck: {disable: true}`."
+        findings.add_note("waits-for-port", service.name, message)
 
 
 def _check_unique_names(objects: Sequence[Document], findings: Findings) -> None:

@@ -10,6 +10,7 @@ from enum import StrEnum
 
 from fairlead_cli.deploy.translation.findings import Findings
 from fairlead_cli.deploy.translation.inputs import Document, PathKind, Project, Target
+from fairlead_cli.deploy.translation.locations import resolve_path
 from fairlead_cli.deploy.translation.objects import build_object, to_object_name
 from fairlead_cli.deploy.translation.process import format_bytes
 from fairlead_wire.kubernetes.object_fields import get_field, get_map
@@ -18,6 +19,7 @@ DEFAULT_VOLUME_BYTES = 10 * 2**30
 STORAGE_QUOTA_PARTS = 5
 _SIZE = re.compile(r"[1-9][0-9]{0,5}[MGT]i?")
 _FILE_NAME = re.compile(r"[^./]\.[A-Za-z]{2,6}$|[a-z]file$")
+_HOME = re.compile(r"/((home|Users)/[^/]+|root)(?=/)")
 _STORAGE_CLASS = re.compile(r"([a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?)?")
 
 
@@ -65,17 +67,34 @@ class Volumes:
         self._findings = findings
         self.claims: dict[str, Claim] = {}
         self._directories: dict[str, tuple[str, DirectoryUse]] = {}
-        for written, use in get_map(project.document, "x-fairlead", "directories").items():
+        entries = get_map(project.document, "x-fairlead", "directories").items()
+        # Version 0.6.0 ignored a key with `~`. Another key for the same path therefore names the volume with the data.
+        for written, use in sorted(entries, key=lambda entry: not entry[0].startswith("~")):
             if str(use).lower() in tuple(DirectoryUse):
-                path = posixpath.normpath(posixpath.join(project.directory, written))
-                self._directories[path] = (written, DirectoryUse(use.lower()))
+                self._classify(written, DirectoryUse(use.lower()))
             else:
                 findings.refuse(f"x-fairlead.directories.{written}", "Use `volume`, `files` or `image`.")
         for path, (written, use) in self._directories.items():
-            has_mounts_below = use is DirectoryUse.VOLUME and any(item.startswith(f"{path}/") for item in project.paths)
-            if path not in map(posixpath.normpath, project.paths) and not has_mounts_below:
+            # `image` also permits an env file in an image, and no service needs to mount that file.
+            if use is not DirectoryUse.IMAGE and not self._is_mounted(path, use):
                 message = f"`x-fairlead.directories` has no effect for {written}, because no service mounts it."
                 findings.add_note("no-effect", "", message)
+
+    def _classify(self, written: str, use: DirectoryUse) -> None:
+        path = resolve_path(self._project, written)
+        # Version 0.6.0 required the key /home/ann/data for the mount ~/data. Other users must get the same volume.
+        if use is DirectoryUse.VOLUME and not self._is_mounted(path, use) and (home := _HOME.match(written)):
+            path = resolve_path(self._project, f"~{written[home.end() :]}")
+        other = self._directories.get(path, (written,))[0]
+        has_other_name = not other.startswith("~") and name_directory_volume(other) != name_directory_volume(written)
+        if use is DirectoryUse.VOLUME and has_other_name:
+            message = f"{other} is the same directory. Keep only the key whose volume has the data (`fairlead app ls`)."
+            self._findings.refuse(f"x-fairlead.directories.{written}", message)
+        self._directories[path] = (written, use)
+
+    def _is_mounted(self, path: str, use: DirectoryUse) -> bool:
+        sources = set(map(posixpath.normpath, self._project.paths))
+        return path in sources or (use is DirectoryUse.VOLUME and any(item.startswith(f"{path}/") for item in sources))
 
     def get_directory_use(self, path: str) -> DirectoryUse | None:
         """Return the user's classification of a mounted path. Only `volume` also applies to the paths below it."""
@@ -84,8 +103,9 @@ class Volumes:
         return DirectoryUse.VOLUME if self._find_volume_root(path) else None
 
     def _find_volume_root(self, path: str) -> str:
-        roots = (root for root, (_, use) in self._directories.items() if use is DirectoryUse.VOLUME)
-        return min((root for root in roots if f"{path}/".startswith(f"{root}/")), key=len, default="")
+        keys = {root: written for root, (written, use) in self._directories.items() if use is DirectoryUse.VOLUME}
+        roots = (root for root in keys if f"{path}/".startswith(f"{root}/"))
+        return min(roots, key=lambda root: (keys[root].startswith("~"), len(root)), default="")
 
     def add_directory(self, path: str) -> tuple[str, str]:
         """Return the claim for a directory that is a volume, and the directory's path in that volume."""

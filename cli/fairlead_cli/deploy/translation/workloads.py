@@ -15,9 +15,12 @@ from fairlead_cli.deploy.translation.objects import (
     build_labels,
     build_object,
     compute_hash,
+    get_label,
+    get_pod_template,
 )
 from fairlead_cli.deploy.translation.pods import POD_DEFAULTS, Pod
-from fairlead_cli.deploy.translation.services import Service, ServiceKind
+from fairlead_cli.deploy.translation.services import ROLE_LABEL, Role, Service, ServiceKind
+from fairlead_cli.deploy.translation.writers import add_labels
 
 MIN_READY_SECONDS = 2
 UNPROBED_MIN_READY_SECONDS = 10
@@ -27,12 +30,19 @@ _SCHEDULE = re.compile(r"@[a-z]+|(\S+ +){4}\S+")
 _ON_FAILURE = re.compile(r"on-failure(?::([0-9]{1,3}))?")
 
 
-def build_workload(namespace: str, service: Service, pod: Pod, restart_with: object, findings: Findings) -> Document:
-    """Return the workload of a service. A change of `restart_with` replaces its pods."""
+def build_workload(
+    namespace: str, service: Service, role: Role, pod: Pod, restart_with: Sequence[Pod], findings: Findings
+) -> Document:
+    """Return the workload of a service. A change of the pods in `restart_with` replaces its pods."""
+    version = compute_hash([pod.template, [item.template for item in restart_with]])
+    if role is Role.STORE and all(item.running_version for item in (pod, *restart_with)):
+        version = pod.running_version
+    template = add_labels(pod.template, {TEMPLATE_LABEL: version})
+    return add_labels(_build_controller(namespace, service, pod, template, findings), {ROLE_LABEL: role.value})
+
+
+def _build_controller(namespace: str, service: Service, pod: Pod, template: Document, findings: Findings) -> Document:
     name = service.object_name
-    template_hash = compute_hash([pod.template, restart_with])
-    metadata = {**pod.template["metadata"], "labels": {**build_labels(name), TEMPLATE_LABEL: template_hash}}
-    template = {**pod.template, "metadata": metadata}
     if service.kind is ServiceKind.SERVER:
         return build_object("Deployment", namespace, name, name, spec=_build_deployment_spec(service, pod, template))
     retries = _ON_FAILURE.fullmatch(service.spec.get("restart", ""))
@@ -42,7 +52,7 @@ def build_workload(namespace: str, service: Service, pod: Pod, restart_with: obj
     if service.kind is ServiceKind.ONE_TIME:
         job["podReplacementPolicy"] = "Failed"  # By default, a second pod starts while the first one is stopping.
         # The template of a Job cannot change, so the name must.
-        return build_object("Job", namespace, f"{name}-{template_hash}", name, spec=job)
+        return build_object("Job", namespace, f"{name}-{get_label(template, TEMPLATE_LABEL)}", name, spec=job)
     schedule = str(service.get_extension("schedule")).strip()
     if not _SCHEDULE.fullmatch(schedule):
         findings.refuse(service.format_key("x-fairlead.schedule"), 'Use five cron fields, such as "30 2 * * *".')
@@ -56,7 +66,7 @@ def build_workload(namespace: str, service: Service, pod: Pod, restart_with: obj
 
 
 def _build_deployment_spec(service: Service, pod: Pod, template: Document) -> Document:
-    has_probe = "readinessProbe" in template["spec"]["containers"][0]
+    has_probe = "startupProbe" in template["spec"]["containers"][0]
     rolling = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": pod.surge}}
     return {
         "replicas": service.replicas,
@@ -103,3 +113,22 @@ def build_placement_job(namespace: str, claims: Sequence[str]) -> Document:
     job = build_object("Job", namespace, name, name, spec=_build_job_spec(template, DEFAULT_JOB_RETRIES))
     job["metadata"]["labels"][PLACEMENT_LABEL] = "true"
     return job
+
+
+def build_pull_pod(workload: Document, node: str) -> Document:
+    """Return a pod that makes a node pull a workload's image. Its command does not exist, so nothing runs."""
+    container = {
+        "name": "pull",
+        "image": get_pod_template(workload)["spec"]["containers"][0]["image"],
+        "imagePullPolicy": "IfNotPresent",
+        "command": ["/.fairlead/only-pull"],
+        "resources": HELPER_RESOURCES,
+    }
+    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}
+    spec = {
+        **POD_DEFAULTS,
+        "restartPolicy": "Never",
+        "containers": [container],
+        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
+    }
+    return build_object("Pod", workload["metadata"]["namespace"], f"pull-{compute_hash(spec)}", spec=spec)

@@ -13,12 +13,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.impact import Impact, ImpactKind
 from fairlead_controller.model.tenant_spec import UNLIMITED, Tenant
-from fairlead_controller.plan.desired.addons.tenant_access import (
-    ISOLATION_POLICY,
-    READER_ROLE,
-    READERS_BINDING,
-    is_confined,
-)
+from fairlead_controller.plan.desired.addons.tenant_access import READER_ROLE, READERS_BINDING
 from fairlead_controller.plan.desired.addons.tenant_limits import (
     DEFAULT_SCRATCH_LIMIT,
     SCRATCH,
@@ -30,6 +25,7 @@ from fairlead_controller.plan.desired.addons.tenant_rules import (
     find_tenants_without_tls_secrets,
     has_tenants_behind_traefik,
 )
+from fairlead_controller.plan.desired.addons.tenants import EGRESS_POLICY
 from fairlead_controller.plan.formatting import join_names
 from fairlead_controller.plan.impact.tenant_pods import (
     compute_usage,
@@ -41,6 +37,7 @@ from fairlead_controller.plan.impact_check import ImpactCheck, Objects, format_n
 from fairlead_controller.plan.k8s_objects import Document
 from fairlead_controller.plan.tenant_quotas import list_namespace_settings
 from fairlead_wire.kubernetes.ingress_keys import REMEDY, KeyIndex, find_reserved_keys
+from fairlead_wire.kubernetes.network_isolation import TENANT_POLICY, is_confined
 from fairlead_wire.kubernetes.quantities import parse_quantity
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.assignment import ObjectSpec
@@ -355,7 +352,7 @@ def _find_conflicts(namespace: _Namespace, objects: Objects) -> Iterator[Impact]
 def _find_open_policies(namespace: _Namespace, objects: Objects) -> Iterator[Impact]:
     """Yield an impact for each NetworkPolicy that allows traffic in addition to the tenant's policy."""
     for policy in objects["networkpolicies"]:
-        if policy["metadata"]["name"] != ISOLATION_POLICY and not is_confined(policy):
+        if policy["metadata"]["name"] not in (TENANT_POLICY, EGRESS_POLICY) and not is_confined(policy):
             message = (
                 f"NetworkPolicy {format_name(policy)} allows traffic in addition to the policy of tenant "
                 f"{namespace.tenant}, which can defeat the tenant's network isolation. Delete this NetworkPolicy "

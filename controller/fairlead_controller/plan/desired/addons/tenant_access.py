@@ -24,12 +24,11 @@ from fairlead_controller.plan.k8s_objects import (
 )
 from fairlead_wire.errors import Problem
 from fairlead_wire.kubernetes.annotations import OWNER
+from fairlead_wire.kubernetes.network_isolation import PEER_FIELDS, POLICY_PREFIX, TENANT_POLICY
 
 ROLE = "fairlead:tenant"
 READER_ROLE = "fairlead:tenant-reader"
 READERS_BINDING = "fairlead-tenant-readers"
-ISOLATION_POLICY = "tenant"
-"""The name of the NetworkPolicy that isolates a tenant's namespace."""
 _CLASS_READER = "fairlead:tenant-classes"
 _NETWORKING = "networking.k8s.io"
 
@@ -66,7 +65,6 @@ _CLASS_RULES = (
     build_rule(READ_VERBS, "storageclasses", "storage.k8s.io"),
     build_rule(READ_VERBS, "ingressclasses", _NETWORKING),
 )
-_PEER_FIELDS = {"ingress": "from", "egress": "to"}
 _SUBSTITUTE_ROLES = f"{{'admin': '{ROLE}', 'edit': '{ROLE}', 'view': '{READER_ROLE}'}}"
 
 
@@ -75,7 +73,7 @@ def build_roles(spec: ClusterConfig, edition: Edition) -> Iterator[Document]:
     if edition < Edition.TENANT_MEMBERS:
         yield build_role(ROLE, *_RBAC_RULES)
         return
-    yield from _build_network_policy_rules()
+    yield from _build_network_policy_rules(edition)
     yield from _build_binding_rules()
     offered = sorted({name for operator in spec.tenant_operators.values() for name in operator.resources})
     custom = (build_rule(WRITE_VERBS, *name.split(".", 1)) for name in offered)
@@ -101,15 +99,6 @@ def build_bindings(namespace: str, name: str, tenant: Tenant, edition: Edition) 
     yield build_binding(f"{namespace}/{ADMINS_BINDING}", ROLE, *_list_writers(name, tenant, edition))
     if edition >= Edition.TENANT_MEMBERS:
         yield build_binding(f"{namespace}/{READERS_BINDING}", READER_ROLE, _build_group(name, is_read_only=True))
-
-
-def is_confined(policy: Document) -> bool:
-    """Return whether a NetworkPolicy allows traffic only within its own namespace."""
-    return all(
-        rule.get(field) and all(peer.keys() == {"podSelector"} for peer in rule[field])
-        for direction, field in _PEER_FIELDS.items()
-        for rule in policy["spec"].get(direction) or ()
-    )
 
 
 def check_operators(spec: ClusterConfig) -> Iterator[Problem]:
@@ -140,7 +129,7 @@ def _to_read_only(rule: Document) -> Document:
     return {**rule, "resources": resources, "verbs": READ_VERBS.split()}
 
 
-def _build_network_policy_rules() -> Iterator[Document]:
+def _build_network_policy_rules(edition: Edition) -> Iterator[Document]:
     """Yield the policies that limit a tenant's NetworkPolicies to its own pods.
 
     NetworkPolicies are additive, and those of many charts allow any peer. Rejecting them would fail the chart.
@@ -155,7 +144,7 @@ def _build_network_policy_rules() -> Iterator[Document]:
     def is_policy_confined(policy: str) -> str:
         return " && ".join(
             f"{policy}.spec.?{direction}.orValue([]).all(rule, {is_rule_confined(field)})"
-            for direction, field in _PEER_FIELDS.items()
+            for direction, field in PEER_FIELDS.items()
         )
 
     # Finalizers and marks such as `fairlead.dev/prune` would remain when an admin's manifest takes over the name.
@@ -167,8 +156,13 @@ def _build_network_policy_rules() -> Iterator[Document]:
         f"object.spec.?{direction}.orValue([]).transformList(index, rule, !({is_rule_confined(field)}), "
         f"JSONPatch{{op: 'add', path: '/spec/{direction}/' + string(index) + '/{field}', "
         "value: [{'podSelector': {}}]})"
-        for direction, field in _PEER_FIELDS.items()
+        for direction, field in PEER_FIELDS.items()
     )
+    is_changeable = is_policy_confined("oldObject")
+    if edition >= Edition.VERSION_0_7:  # A project can have such policies from before it became a tenant.
+        is_changeable = (
+            f"({is_changeable} || (object == null && oldObject.metadata.name.startsWith('{POLICY_PREFIX}')))"
+        )
     name = "fairlead-tenant-network-policies"
     changes = admission.build_match_constraints("networkpolicies", _NETWORKING, label=TENANT_LABEL)
     yield from admission.build_patching_policy(name, changes, IS_NOT_CLUSTER_ADMIN, patches)
@@ -176,12 +170,11 @@ def _build_network_policy_rules() -> Iterator[Document]:
         name,
         admission.build_match_constraints("networkpolicies", _NETWORKING, "CREATE UPDATE DELETE", TENANT_LABEL),
         (
-            f"(object == null ? oldObject : object).metadata.name != '{ISOLATION_POLICY}'",
+            f"(object == null ? oldObject : object).metadata.name != '{TENANT_POLICY}'",
             "this NetworkPolicy is managed by Fairlead; choose another name",
         ),
         (
-            f"oldObject == null || ({is_policy_confined('oldObject')} && "
-            f"!('{OWNER}' in oldObject.metadata.?annotations.orValue({{}})))",
+            f"oldObject == null || ({is_changeable} && !('{OWNER}' in oldObject.metadata.?annotations.orValue({{}})))",
             "this NetworkPolicy belongs to a cluster admin; choose another name",
         ),
         (

@@ -42,8 +42,11 @@ from fairlead_controller.plan.k8s_objects import (
 )
 from fairlead_controller.plan.tenant_quotas import check_quota_parts, divide_quota, list_namespace_settings
 from fairlead_wire.errors import Problem
+from fairlead_wire.kubernetes.network_isolation import INTERNAL_LABEL, SEPARATED_LABEL, TENANT_POLICY
 from fairlead_wire.kubernetes.prune_rules import PRUNE
 
+EGRESS_POLICY = "fairlead-tenant-egress"
+"""Allows a tenant's connections beyond its namespace. The name sorts before that of the policy that denies them."""
 ALL_ADDRESSES: dict[int, Cidr] = {4: IPv4Network("0.0.0.0/0"), 6: IPv6Network("::/0")}
 NON_PUBLIC_NETWORKS = (*PRIVATE_NETWORKS, IPv4Network("100.64.0.0/10"), IPv4Network("169.254.0.0/16"))
 """Includes the range that VPNs use, and link-local addresses, where cloud metadata services expose credentials."""
@@ -104,13 +107,9 @@ def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Doc
             _build_namespace(namespace, owners[namespace], tenant, edition),
             build_document("v1", "ResourceQuota", f"{namespace}/tenant", spec={"hard": quota}),
             build_document("v1", "LimitRange", f"{namespace}/tenant", spec=_build_limit_range(tenant, bool(scratch))),
-            build_document(
-                "networking.k8s.io/v1",
-                "NetworkPolicy",
-                f"{namespace}/{tenant_access.ISOLATION_POLICY}",
-                spec=_build_network_policy(cluster, tenant, cluster_networks, internet, site_rules),
-            ),
         )
+        for name, policy in _build_network_policies(cluster, tenant, cluster_networks, internet, site_rules).items():
+            retained.append(build_document("networking.k8s.io/v1", "NetworkPolicy", f"{namespace}/{name}", spec=policy))
     yield from (add_annotations(document, {PRUNE: "false"}) for document in retained)
 
 
@@ -241,14 +240,18 @@ def _build_site_rules(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> 
         }
 
 
-def _build_network_policy(
+def _build_network_policies(
     cluster: ClusterContext,
     tenant: Tenant,
     cluster_networks: Sequence[Cidr],
     internet: Sequence[Document],
     site_rules: Sequence[Document],
-) -> Document:
-    """Build the NetworkPolicy spec that isolates a tenant. Only a tenant with LoadBalancers accepts non-pod clients."""
+) -> dict[str, Document]:
+    """Build the NetworkPolicy specs that isolate a tenant. Only a tenant with LoadBalancers accepts non-pod clients.
+
+    A member's policy can only add permissions, so a pod gives some up with a label. The main policy selects
+    every pod, so the tenant stays isolated if the other policy cannot be created.
+    """
     own_pods: Document = {"podSelector": {}}
     ingress_pods = _select_namespace(traefik_config.NAMESPACE)
     trusted_peers = [own_pods, ingress_pods]
@@ -264,17 +267,30 @@ def _build_network_policy(
         destinations = [own_pods]
         web_ports = [{"port": port, "protocol": "TCP"} for port in traefik_config.PORTS.values()]
         site_rules = [{"to": [ingress_pods], "ports": web_ports}, *site_rules]
-    return {
+    outsiders = [ingress_pods, *map(_select_namespace, cluster.spec.spec.tenant_operators), *clients]
+    dns_rule = {"to": [dns], "ports": [{"port": port["port"], "protocol": port["protocol"]} for port in DNS_PORTS]}
+    policy = {
         "podSelector": {},
         "policyTypes": ["Ingress", "Egress"],
-        "ingress": [{"from": [*trusted_peers, *map(_select_namespace, cluster.spec.spec.tenant_operators), *clients]}],
+        "ingress": [{"from": [own_pods, *outsiders]}],
         "egress": [
             {"to": [*destinations, *internet, *granted]},
-            {"to": [dns], "ports": [{"port": port["port"], "protocol": port["protocol"]} for port in DNS_PORTS]},
+            dns_rule,
             {"to": apiservers, "ports": [{"port": ports.APISERVER, "protocol": "TCP"}]},
             *site_rules,
         ],
     }
+    if cluster.cluster.edition < Edition.VERSION_0_7:
+        return {TENANT_POLICY: policy}
+    policy["ingress"] = [{"from": [_select_pods_without(SEPARATED_LABEL), *outsiders]}]
+    return {
+        EGRESS_POLICY: {**_select_pods_without(INTERNAL_LABEL), "policyTypes": ["Egress"], "egress": policy["egress"]},
+        TENANT_POLICY: policy | {"egress": [{"to": [own_pods]}, dns_rule]},
+    }
+
+
+def _select_pods_without(label: str) -> Document:
+    return {"podSelector": {"matchExpressions": [{"key": label, "operator": "DoesNotExist"}]}}
 
 
 def _select_namespace(name: str) -> Document:

@@ -1,0 +1,1 @@
+"""Decides what a release, a rollback or an undo does. No I/O."""
