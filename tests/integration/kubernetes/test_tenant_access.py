@@ -5,7 +5,7 @@ import json
 import pytest
 
 from fairlead_cli.deploy.translation.inputs import Target
-from fairlead_cli.deploy.translation.isolation import fit_to_tenant
+from fairlead_cli.deploy.translation.isolation import fit_isolation
 from fairlead_controller.plan.desired.addons.tenant_access import READER_ROLE, READERS_BINDING, ROLE
 from fairlead_controller.plan.desired.certificates import get_tenant_group_name
 from fairlead_testing.isolation import INTERNAL, TIERS, IsolatedProject
@@ -108,7 +108,7 @@ def test_member_takes_over_the_policies_that_an_admin_deployed(api):
     policies = IsolatedProject(
         "shop", TIERS, networks, Target(networks={"pod_cidrs": ["10.244.0.0/16", "fd00::/56"]})
     ).isolation
-    for group, documents in (("", policies), (DEVELOPER, fit_to_tenant(policies, Target(is_tenant=True)))):
+    for group, documents in (("", policies), (DEVELOPER, fit_isolation([policies], Target(is_tenant=True))[0])):
         for policy in documents:
             stored = send(api, group, "PATCH", f"{POLICIES}/{policy['metadata']['name']}", policy)[1]
             assert stored.get("spec") == policy["spec"], stored
