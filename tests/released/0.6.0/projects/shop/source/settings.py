@@ -1,0 +1,2 @@
+VERSION = 1
+IS_BROKEN = False

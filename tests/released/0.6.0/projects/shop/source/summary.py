@@ -1,0 +1,3 @@
+from database import query
+
+print(len(query("select name from orders")), "orders")
