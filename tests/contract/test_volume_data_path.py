@@ -34,6 +34,7 @@ from fairlead_testing.controller.fleet_server import open_test_channel
 from fairlead_testing.controller.tcp_proxy import TcpProxy
 from fairlead_testing.file_trees import describe_tree
 from fairlead_testing.released import each_release_with
+from fairlead_testing.released_copies import open_released_copies
 from fairlead_testing.volume_data_path import KEY, NODE, run_data_path
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.facts import Capability
@@ -369,6 +370,24 @@ async def test_released_repository_is_restored_and_continued(bench, release, vol
         await bench.back_up(repository, volume, 15)
         checked = tuple(replace(item, awaits_check=False) for item in record.backups)
         assert (await repository.verify(NODE, volume)).backups[1:] == checked
+
+
+@each_release_with("lab/holder")
+async def test_released_copies_are_restored_and_continued(bench, release, volume, directory, tmp_path):
+    catalog = await open_released_copies(release, tmp_path)
+    [record] = catalog.list_all_cached()
+    repository = replace(bench.open_repository(""), catalog=catalog, path=record.path)
+
+    oldest = await bench.restore(repository, volume, record.backups[-1])
+    assert {path.name: path.read_text() for path in oldest.iterdir()} == {"first": "first\n"}
+    oldest.rename(bench.root / "oldest")
+    (await bench.restore(repository, volume, record.backups[0])).replace(directory)
+    assert {path.name: path.read_text() for path in directory.iterdir()} == {"first": "first\n", "second": "second\n"}
+
+    (directory / "third").write_text("third\n")
+    continued = await copy_volume(repository, volume)
+    assert [item.id for item in continued.backups[1:]] == [item.id for item in record.backups]
+    assert all(item.verified_at and not item.is_damaged for item in continued.backups)
 
 
 NAME = hashlib.sha256(b"original").hexdigest()
