@@ -134,12 +134,10 @@ class Cluster:
         return ["Traceback"]
 
     def load(self, documents):
-        """Add objects that another cluster has returned. Their pods have started long ago."""
-        for document in copy.deepcopy(documents):
+        """Add objects that another cluster has returned."""
+        for document in documents:
             self._note_record(document, None)
             self.objects[document["kind"]][get_name(document)] = document
-            if document["kind"] == "Pod":
-                self._times[get_name(document)] = {"created": 0, "started": 0}
 
     def delete(self, kind, name):
         live = self.objects[kind].get(name)
