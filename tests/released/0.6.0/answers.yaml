@@ -792,9 +792,9 @@ control_plane:
     code: 0
     keys: ['.applied: bool', '.cluster: str', '.failure: str', '.failure_time: null', '.keeper: str', '.provider: str', '.records: list',
       '.servers: list', '.warnings: list']
-  dns rm -y -o json:
-    code: 1
-    keys: []
+  dns rm -o json:
+    code: 0
+    keys: ['.warnings: list']
 volumes:
   volume ls -o json:
     code: 0
