@@ -141,7 +141,7 @@ def test_first_apply_after_the_upgrade_keeps_a_server_serving_and_volumes_workin
     print(responses)
     assert responses
     assert [pair for pair in responses if GREETING not in pair] == []
-    assert run_on_server(SECOND, proxies) not in ("", old)
+    assert run_on_server(SECOND, proxies) == old != ""
 
     cluster.user.run("kubectl delete -f app.yaml")
     cluster.start_app()

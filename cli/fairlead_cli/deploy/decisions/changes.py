@@ -129,7 +129,7 @@ def compare_object(desired: Document, accepted: Document, live: Document | None)
 
 
 def _compare_specs(desired: Document, accepted: Document, live: Document) -> Step:
-    details = [name for name, read in _ASPECTS.items() if read(accepted) != read(live)]
+    details = _list_differences(accepted, live)
     # An interrupted refresh leaves the Deployment paused.
     has_new_template = get_pod_template(accepted) != get_pod_template(live) or live["spec"].get("paused")
     # With the same version, any other difference is an edit with kubectl, which only a restart reverts.
@@ -139,7 +139,9 @@ def _compare_specs(desired: Document, accepted: Document, live: Document) -> Ste
         return build_step(Action.REFRESH, desired, "settings, without a restart")
     stops = accepted["spec"].get("replicas") == 0 != live["spec"].get("replicas")
     warning = f"Outage: {get_name(desired)} stops, because it has 0 replicas." if stops else ""
-    return build_step(Action.UPDATE, desired, ", ".join(details) or "settings", warning)
+    if not details or (has_new_template and details == ["role"]):
+        details.append("settings")
+    return build_step(Action.UPDATE, desired, ", ".join(details), warning)
 
 
 def describe_removal(live: Document) -> Step:
@@ -160,6 +162,10 @@ def format_name(step: Step) -> str:
     if step.kind == "Job":
         return step.service
     return step.name.removeprefix("site-") if step.kind == "Ingress" else step.name
+
+
+def _list_differences(accepted: Document, live: Document) -> list[str]:
+    return [name for name, read in _ASPECTS.items() if read(accepted) != read(live)]
 
 
 def _hides_arguments(workload: Document) -> bool:

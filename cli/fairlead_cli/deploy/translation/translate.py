@@ -122,7 +122,7 @@ def _note_availability(service: Service, pod: Pod, sites: Sequence[Site], findin
             '`restart: "no"` if it should run once.'
         )
         findings.add_note("no-probe", service.name, message)
-    elif "readinessProbe" not in container and service.has_own_command:
+    elif "readinessProbe" not in container and service.has_own_command and not pod.stops_first:
         message = "A release waits until it listens on a port. If it never does, set `healthcheck: {disable: true}`."
         findings.add_note("waits-for-port", service.name, message)
 
