@@ -13,9 +13,11 @@ from dataclasses import dataclass, field, replace
 from fairlead_cli.deploy.compose import Compose
 from fairlead_cli.deploy.copied_secrets import find_copied_secrets
 from fairlead_cli.deploy.decisions.releases import ProjectRelease
+from fairlead_cli.deploy.decisions.stores import find_data_images, keep_store_images
 from fairlead_cli.deploy.history import History, find_projects
 from fairlead_cli.deploy.images import ImageOptions, ImageSupply, list_unknown_images
 from fairlead_cli.deploy.lock import lock_project
+from fairlead_cli.deploy.planning import observe
 from fairlead_cli.deploy.registry import ProjectRegistry
 from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
 from fairlead_cli.deploy.rollout import observe_settled
@@ -170,7 +172,11 @@ class Deployment:
             )
 
     def _choose_images(self) -> dict[str, Image]:
-        return self._supply.choose_images(self._history.releases, self._history.current)
+        history = self._history
+        current = history.current
+        if current and history.is_interrupted:  # A store keeps the image that has last run on its data.
+            current, _ = keep_store_images(current, history, find_data_images(history, observe(self._namespace)))
+        return self._supply.choose_images(history.releases, current)
 
     def _push(self, images: Mapping[str, Image]) -> dict[str, Image]:
         try:

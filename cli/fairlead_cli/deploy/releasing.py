@@ -23,7 +23,7 @@ from fairlead_cli.deploy.preview import (
 )
 from fairlead_cli.deploy.rollout import Outcome, Rollout
 from fairlead_cli.deploy.session import Namespace, Session
-from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult
+from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult, read_statuses
 from fairlead_cli.deploy.traffic import review_traffic
 from fairlead_cli.deploy.translation.findings import Note
 from fairlead_cli.deploy.waiting import Waiter, WorkloadFailure
@@ -143,9 +143,7 @@ class Releaser:
             self._report_failure(failure, Outcome())
             message = f"Nothing has changed, but {failure.service} is not ready: {failure.cause}."
             raise FairleadError(message, failure.fix, reason=Reason.RELEASE_FAILED) from None
-        checker = SiteChecker(self._namespace)
-        checker.remember(list_sites(steps))
-        sites = checker.check(list_sites(steps))
+        sites = SiteChecker(self._namespace, read_statuses(self._namespace, list_sites(steps))).check(list_sites(steps))
         self._complete_release(current, sites, "unchanged", f"No changes. Release {current.number} is running.")
 
     def _roll_out(self, release: ProjectRelease, steps: Sequence[Step]) -> None:

@@ -6,7 +6,7 @@ because an unready pod never replaces a ready one. A service that stops first ca
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -14,16 +14,19 @@ from fairlead_cli.deploy.decisions.changes import Action, Step, list_sites
 from fairlead_cli.deploy.decisions.releases import Observation, ProjectRelease, ReleaseState, get_key, is_store
 from fairlead_cli.deploy.decisions.rollback import draft_undo
 from fairlead_cli.deploy.decisions.steps import plan_steps
+from fairlead_cli.deploy.decisions.stores import find_data_images
 from fairlead_cli.deploy.decisions.workload_status import has_started
 from fairlead_cli.deploy.executor import Executor
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.jobs import clear_earlier_jobs, delete_jobs_that_wait
 from fairlead_cli.deploy.planning import observe, try_objects
 from fairlead_cli.deploy.session import Namespace
-from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult
+from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult, read_statuses
 from fairlead_cli.deploy.translation.objects import compute_hash, get_name
 from fairlead_cli.deploy.waiting import EXITED, JOB_RUNNING, STILL_RUNNING, STUCK_SECONDS, Waiter, WorkloadFailure
 from fairlead_cli.render.console import print_err
+from fairlead_wire.errors import Refused
+from fairlead_wire.reasons import Reason
 
 
 @dataclass(frozen=True)
@@ -67,16 +70,22 @@ class Rollout:
         self._history = history
         self._steps = steps
         self._waiter = Waiter(namespace, timeout, is_first_release=history.current is None)
-        self._checker = SiteChecker(namespace, [step.name for step in steps if step.action is Action.CREATE])
+        self._new_names = [step.name for step in steps if step.action is Action.CREATE]
 
     def run(self, release: ProjectRelease) -> Outcome:
         """Apply a release and record its outcome."""
         clear_earlier_jobs(self._namespace, release, self._waiter.timeout)
-        # After an interruption, the unfinished release itself can have broken a site.
-        if self._history.current and not self._history.is_interrupted:
-            self._checker.remember(list_sites(self._steps))
+        release = replace(release, site_statuses=self._read_earlier_statuses())
+        if self._history.is_interrupted and release.data_images != find_data_images(
+            self._history, observe(self._namespace)
+        ):
+            raise Refused(
+                "A store of the unfinished release has started since the preview. Nothing was changed.",
+                "Run the command again.",
+                reason=Reason.PLAN_CHANGED,
+            )
         self._history.begin(release)
-        executor = Executor(self._namespace, release, self._waiter, self._checker)
+        executor = self._create_executor(release)
         try:
             for step in self._steps:
                 executor.run(step)
@@ -86,6 +95,16 @@ class Rollout:
         self._history.finish(release, ReleaseState.DEPLOYED)
         self._clean_up()
         return Outcome(executor.sites)
+
+    def _read_earlier_statuses(self) -> Mapping[str, int]:
+        if self._history.is_interrupted:  # The unfinished release itself can have broken a site.
+            return self._history.releases[-1].site_statuses
+        existing = [item for item in list_sites(self._steps) if get_name(item) not in self._new_names]
+        return read_statuses(self._namespace, existing) if self._history.current else {}
+
+    def _create_executor(self, release: ProjectRelease) -> Executor:
+        checker = SiteChecker(self._namespace, release.site_statuses, self._new_names)
+        return Executor(self._namespace, release, self._waiter, checker)
 
     def _undo(self, release: ProjectRelease, failure: WorkloadFailure) -> Outcome:
         """Return to the previous release. A failed first release stays, so that the user can examine it."""
@@ -126,7 +145,7 @@ class Rollout:
 
     def _run_all(self, release: ProjectRelease, steps: Sequence[Step]) -> WorkloadFailure | None:
         """Run the steps in spite of failures, and return the first. Only a writer that does not stop ends them."""
-        executor = Executor(self._namespace, release, self._waiter, self._checker)
+        executor = self._create_executor(release)
         failures: list[WorkloadFailure] = []
         for step in steps:
             try:

@@ -69,48 +69,46 @@ class _Response:
     location: str = ""
     cookies: Sequence[str] = ()
     has_certificate: bool | None = None
-    is_loop: bool = False
 
-    def find_failure(self, earlier: _Response | None) -> str:
-        """Return why a visitor cannot use the response, or "".
 
-        Django returns 400 for an unknown hostname, but some APIs always do. Many APIs have no front page at all.
-        """
-        if self.is_loop:
-            return "redirects in a loop"
-        if self.status == NO_RESPONSE:
-            return f"does not respond within {RESPONSE_SECONDS:.0f} s"
-        before = earlier.status if earlier else NO_RESPONSE
-        is_rejected = self.status == HTTPStatus.BAD_REQUEST != before
-        is_lost = self.status == HTTPStatus.NOT_FOUND and NO_RESPONSE < before < HTTPStatus.BAD_REQUEST
-        is_error = self.status >= HTTPStatus.INTERNAL_SERVER_ERROR
-        return f"returns status {self.status}" if is_error or is_rejected or is_lost else ""
+def _find_failure(status: int, earlier: int) -> str:
+    """Return why a visitor cannot use a response, or "". `earlier` is the status before the release, if it is known.
+
+    Django returns 400 for an unknown hostname, but some APIs always do. Many APIs have no front page at all.
+    """
+    if status == HTTPStatus.LOOP_DETECTED:
+        return "redirects in a loop"
+    if status == NO_RESPONSE:
+        return f"does not respond within {RESPONSE_SECONDS:.0f} s"
+    is_rejected = status == HTTPStatus.BAD_REQUEST != earlier
+    is_lost = status == HTTPStatus.NOT_FOUND and NO_RESPONSE < earlier < HTTPStatus.BAD_REQUEST
+    return f"returns status {status}" if is_rejected or is_lost or status >= HTTPStatus.INTERNAL_SERVER_ERROR else ""
+
+
+def read_statuses(namespace: Namespace, ingresses: Sequence[Document]) -> dict[str, int]:
+    """Return the status of each site by its URL. One working address shows that the running release is not at fault."""
+    addresses = _find_ingress_addresses(namespace) if ingresses else []
+    statuses = {}
+    for ingress in ingresses if addresses else ():
+        found = (response.status for response in _visit_all(ingress, addresses))
+        statuses[_format_url(ingress)] = min(found, key=lambda status: bool(_find_failure(status, status)))
+    return statuses
 
 
 class SiteChecker:
-    """Requests a project's sites from each address of the ingress, before and after a release.
+    """Requests a project's sites from each address of the ingress, and compares them with their `earlier` statuses.
 
     `new_names` has the Ingresses that the release creates.
     """
 
-    def __init__(self, namespace: Namespace, new_names: Collection[str] = ()) -> None:
+    def __init__(self, namespace: Namespace, earlier: Mapping[str, int], new_names: Collection[str] = ()) -> None:
         self._namespace = namespace
+        self._earlier = earlier
         self._new_names = new_names
-        self._earlier: dict[str, _Response] = {}
-
-    def remember(self, ingresses: Sequence[Document]) -> None:
-        """Request the sites that exist before a release."""
-        existing = [item for item in ingresses if get_name(item) not in self._new_names]
-        addresses = _find_ingress_addresses(self._namespace) if existing else []
-        for ingress in existing if addresses else ():
-            # One working address shows that the running release is not at fault.
-            responses = _visit_all(ingress, addresses)
-            self._earlier[_format_url(ingress)] = min(responses, key=lambda item: bool(item.find_failure(item)))
 
     def was_failing(self, site: SiteResult) -> bool:
         """Return whether a site already failed before the release."""
-        earlier = self._earlier.get(site.url)
-        return earlier is not None and bool(earlier.find_failure(earlier))
+        return site.url in self._earlier and bool(_find_failure(self._earlier[site.url], self._earlier[site.url]))
 
     def check(self, ingresses: Sequence[Document]) -> list[SiteResult]:
         """Return the state of each site. Wait for the routes and certificates of the new ones."""
@@ -146,15 +144,18 @@ class SiteChecker:
         )
 
     def _observe(self, ingress: Document, addresses: Sequence[str]) -> _Observation:
-        earlier = self._earlier.get(_format_url(ingress))
+        earlier = self._earlier.get(_format_url(ingress), NO_RESPONSE)
         responses = _visit_all(ingress, addresses)
         # A server that has failed since is no fault of the release.
         responses = [item for item in responses if item.status != NO_RESPONSE] or responses
-        worst = max(responses, key=lambda item: (item.find_failure(earlier), item.body == _NO_ROUTE), default=None)
+        worst = max(
+            responses, key=lambda item: (_find_failure(item.status, earlier), item.body == _NO_ROUTE), default=None
+        )
         certificates = [item.has_certificate for item in responses if item.has_certificate is not None]
         has_certificate = all(certificates) if certificates else None
         issuer_message = _read_issuer_message(self._namespace, ingress) if has_certificate is False else ""
-        return _Observation(worst, worst.find_failure(earlier) if worst else "", has_certificate, issuer_message)
+        failure = _find_failure(worst.status, earlier) if worst else ""
+        return _Observation(worst, failure, has_certificate, issuer_message)
 
 
 def _format_url(ingress: Document) -> str:
@@ -242,7 +243,8 @@ def _visit(url: str, address: str) -> _Response:
         if not url:
             return replace(response, has_certificate=first.has_certificate)
         response = _request(address, url, cookies)
-    return replace(response, has_certificate=first.has_certificate, is_loop=bool(_find_redirect(url, response, site)))
+    status = HTTPStatus.LOOP_DETECTED.value if _find_redirect(url, response, site) else response.status
+    return replace(response, status=status, has_certificate=first.has_certificate)
 
 
 def _find_redirect(url: str, response: _Response, site: str) -> str:

@@ -33,8 +33,9 @@ def depend_on(*names, condition="service_started"):
 def describe_image(spec):
     """Return a service's image. As on Docker Hub, that of a database declares its volume and its port."""
     source = spec["image"]
+    reference = source + spec.get("x-digest", "")
     config = {"Volumes": {"/data": {}}, "ExposedPorts": {"5432/tcp": {}}} if source.startswith("postgres") else {}
-    return Image(source, source, source, "amd64", config=config, built_id=source if spec.get("build") else "")
+    return Image(reference, source, reference, "amd64", config=config, built_id=source if spec.get("build") else "")
 
 
 class User:

@@ -91,6 +91,10 @@ def test_role_that_is_uncertain_or_impossible_is_refused(spec, others):
             {"metrics": DATABASE | depend_on("web"), "migrate": MIGRATION, "web": SHOP | SITE},
             ["migrate", "web", "metrics"],
         ),
+        (
+            {"db": DATABASE | depend_on("logs"), "logs": {"image": "vector"}, "migrate": MIGRATION},
+            ["logs", "db", "migrate"],
+        ),
         ({"db": DATABASE | depend_on("init"), "init": {"image": "tools", **ONCE}}, ["init", "db"]),
         ({"db": DATABASE, "chown": {"image": "tools", **ONCE, **mount("db")}}, ["chown db"]),
     ],

@@ -251,10 +251,29 @@ def test_rollback_does_not_race_with_a_store_that_is_about_to_start(user, cluste
     assert cluster.data_images["db"] == sorted(cluster.data_images["db"])
 
 
-@pytest.mark.parametrize(("tag", "is_refused"), [("15", True), ("16.1-alpine", True), ("16", False), ("17.0", False)])
+@pytest.mark.parametrize(
+    ("tag", "is_refused"), [("15", True), ("16.1-alpine", True), ("16", False), ("17.0", False), ("1c2d3e4", False)]
+)
 def test_lower_version_of_a_store_needs_consent(user, tag, is_refused):
     user.deploy(build_shop(database="postgres:16.4"))
     assert user.deploy(build_shop(database=f"postgres:{tag}")).was_refused == is_refused
+
+
+def test_earlier_image_of_the_same_tag_needs_consent(user, cluster):
+    old, new = (build_shop() | {"db": {**build_shop()["db"], "x-digest": digest}} for digest in ("@1", "@2"))
+    user.deploy(old)
+    assert user.deploy(new, kill_after=6).was_killed
+    cluster.run_for(30)
+    assert (cluster.data_images["db"][-1], user.deploy(old).was_refused) == ("postgres:16@2", True)
+
+
+@pytest.mark.parametrize(("before", "after", "state"), [(200, 404, "failed"), (400, 400, "deployed")])
+def test_resumed_release_is_compared_with_the_site_before_the_interruption(user, cluster, before, after, state):
+    user.deploy(build_shop())
+    cluster.front_page = lambda pod: after if pod["spec"]["containers"][0]["image"] == "shop:2" else before
+    assert user.deploy(build_shop("shop:2"), kill_after=9).was_killed
+    cluster.run_for(30)
+    assert user.deploy(build_shop("shop:2")).state == state
 
 
 def test_undo_that_fails_is_no_working_release(user, cluster):

@@ -124,9 +124,9 @@ def test_release_gets_the_page_that_a_visitor_gets(server, monkeypatch, before, 
         site_checks, "create_connection", lambda *_: socket.create_connection(server.server_address, 30)
     )
     ingresses = [translate(web={"x-ports": [f"{HOST}:80/http"]})["Ingress", f"site-{HOST}"]]
-    checker = site_checks.SiteChecker(Namespace(cluster, "shop"))
+    namespace = Namespace(cluster, "shop")
     server.pages = before
-    checker.remember(ingresses)
+    checker = site_checks.SiteChecker(namespace, site_checks.read_statuses(namespace, ingresses))
     server.pages = after
     [site] = checker.check(ingresses)
     assert (site.is_served, checker.was_failing(site)) == (is_served, False)

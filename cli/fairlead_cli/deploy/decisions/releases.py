@@ -36,7 +36,8 @@ class ProjectRelease:
 
     `hosts`, `salt` and `inputs` pass on to the next release. A rollback has an `origin`: the number of the release
     that first had its content. `replaced` is such a number for the content that ran before this content.
-    `data_images` describes the volumes at the start of the release.
+    `data_images` describes the volumes at the start of the release. `site_statuses` has the HTTP status of each URL
+    from the last time when no release was unfinished.
     """
 
     number: int
@@ -46,6 +47,7 @@ class ProjectRelease:
     salt: str = field(repr=False)
     inputs: Inputs = field(default_factory=Inputs)
     data_images: DataImages = field(default_factory=dict)
+    site_statuses: Mapping[str, int] = field(default_factory=dict)
     user: str = ""
     description: str = ""
     origin: int = 0

@@ -62,12 +62,14 @@ def _list_policies(release: ProjectRelease) -> list[Document]:
 
 def _return_to(target: ProjectRelease, history: Releases, observed: Observation) -> tuple[ProjectRelease, list[str]]:
     latest = history.releases[-1]
+    inputs = (history.current or target).inputs
     data = find_data_images(history, observed)
     draft = replace(
         target,
         stages=[[item for item in stage if not is_one_time_service(item)] for stage in target.stages],
         hosts=latest.hosts,
-        inputs=(target if target.inputs.files else history.current or target).inputs,
+        inputs=replace(target.inputs if target.inputs.files else inputs, source=inputs.source),
+        site_statuses=latest.site_statuses,
         data_images=data,
         origin=target.first_number,
         state=ReleaseState.UNFINISHED,

@@ -34,7 +34,8 @@ from fairlead_cli.deploy.translation.objects import (
 )
 from fairlead_cli.deploy.translation.writers import list_written_claims, map_writers
 
-_VERSION = re.compile(r":[a-z]{0,3}([0-9]{1,9}(?:\.[0-9]{1,9})*)[^/:]*$")
+_VERSION = re.compile(r":[a-z]{0,3}([0-9]{1,6}(?:\.[0-9]{1,9})*)(?:[_-][^/:]*)?$")
+"""The version at the start of a tag. A commit's hash is not a version."""
 
 
 def find_data_images(history: Releases, observed: Observation) -> DataImages:
@@ -142,14 +143,16 @@ def _replace_image(deployment: Document, reference: str) -> Document:
 
 def list_downgrades(release: ProjectRelease, history: Releases) -> Iterator[str]:
     """Yield a sentence for each store whose new `image` has a lower version, or has run before the present one."""
-    earlier = {image.source for item in history.deployed for image in item.images.values()}
+    images = [image for item in history.deployed for image in item.images.values()]
+    earlier = {image.source for image in images}
     sources = {to_object_name(name): image.source for name, image in release.images.items()}
     for deployment, _, reference in list_other_images(release, release.data_images):
         wanted = sources[get_name(deployment)]
         image = _find_image(history, reference)
         newer = image.source if image else "a later image"
-        if wanted != newer and (image is None or wanted in earlier or _has_lower_version(wanted, newer)):
-            yield f"{get_name(deployment)} gets {wanted}, although {newer} may have upgraded the data in its volume."
+        is_older_tag = wanted != newer and (image is None or wanted in earlier or _has_lower_version(wanted, newer))
+        if is_older_tag or any(item.reference == get_image(deployment) for item in images):
+            yield f"{get_name(deployment)} gets the earlier {wanted}, although {newer} may have upgraded its data."
 
 
 def _has_lower_version(source: str, other: str) -> bool:

@@ -48,7 +48,8 @@ def _read_labels(service: Service) -> dict[tuple[str, str], str]:
 
 def _find_advice(key: str, value: str, defined: Set[str]) -> str:
     """Return the reason to refuse a label, or "". A middleware of the project is refused at its definition."""
-    if definition := _DEFINITION.fullmatch(key):
+    definition = _DEFINITION.fullmatch(key)
+    if definition and definition[2] != "chain":
         return "" if _HARMLESS.fullmatch(definition[2]) else _ADVICE
     if _REFERENCE.fullmatch(key):
         names = re.sub(r"@(docker|swarm)\b|,", " ", value).split()

@@ -57,12 +57,17 @@ def choose_roles(
 def _read_facts(service: Service, services: Sequence[Service], published: Set[str]) -> WriterFacts:
     jobs = {item.name for item in services if item.kind is ServiceKind.ONE_TIME}
     clients = jobs.intersection(service.needed_by)  # A job such as `psql` uses the image of its database.
-    own_code = (item for item in services if item.spec.get("build") or item.name in published | (jobs - clients))
     return WriterFacts(
-        is_own_code=any(item.image.source == service.image.source for item in own_code),
+        is_own_code=service.name in _list_own_code(services, published | (jobs - clients)),
         provides_data=bool(clients or get_map(service.image.config, "Volumes")),
         has_dependencies=bool(get_map(service.spec, "depends_on").keys() - jobs),
     )
+
+
+def _list_own_code(services: Sequence[Service], known: Set[str]) -> set[str]:
+    """Return the services that are built or in `known`, and those with the same images."""
+    sources = {service.image.source for service in services if service.spec.get("build") or service.name in known}
+    return {service.name for service in services if service.image.source in sources}
 
 
 def order_services(
@@ -80,7 +85,9 @@ def order_services(
     """
     by_name = {service.name: service for service in services}
     declared = {service.name: get_map(service.spec, "depends_on").keys() & by_name.keys() for service in services}
-    needs = _add_role_order(declared, roles, claims)
+    jobs = {name for name, role in roles.items() if role is Role.JOB}
+    migrated = {name for name in _list_own_code(services, published | jobs) if roles[name] is Role.APP}
+    needs = _add_role_order(declared, _list_early_stores(declared, roles, migrated), jobs, claims)
     sorter = TopologicalSorter(needs)
     try:
         sorter.prepare()
@@ -96,14 +103,16 @@ def order_services(
     return [[by_name[name] for name in sorted(group)] for group in groups if group]
 
 
+def _list_early_stores(declared: Mapping[str, set[str]], roles: Mapping[str, Role], migrated: Set[str]) -> set[str]:
+    """Return the stores that need no `migrated` service. Others, such as Prometheus, would start it before its job."""
+    stores = (name for name, role in roles.items() if role is Role.STORE)
+    return {name for name in stores if migrated.isdisjoint(_add_dependencies({name}, declared))}
+
+
 def _add_role_order(
-    declared: Mapping[str, set[str]], roles: Mapping[str, Role], claims: Mapping[str, Set[str]]
+    declared: Mapping[str, set[str]], stores: Set[str], jobs: Set[str], claims: Mapping[str, Set[str]]
 ) -> dict[str, set[str]]:
     """Return the services that must be ready before each service."""
-    stores = {name for name, role in roles.items() if role is Role.STORE}
-    jobs = {name for name, role in roles.items() if role is Role.JOB}
-    # A store that needs an app, as Prometheus may, must not make that app start before its migration.
-    stores = {store for store in stores if _add_dependencies({store}, declared) <= stores | jobs}
     early = _add_dependencies(stores | jobs, declared)
     needs = {name: needed if name in early else needed | early for name, needed in declared.items()}
     first = {store for store in stores if jobs.isdisjoint(_add_dependencies({store}, declared))}
