@@ -27,12 +27,14 @@ from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, g
 from fairlead_wire.util.happy_eyeballs import create_connection
 
 CONNECT_SECONDS = 1.0
-RESPONSE_SECONDS = 10.0
+RESPONSE_SECONDS = 30.0
 ROUTE_SECONDS = 10.0
 CERTIFICATE_SECONDS = 45.0
 ERROR_SECONDS = 3.0
 UNAVAILABLE_SECONDS = 30.0
 """A proxy returns 502, 503 or 504 while its backend starts."""
+BACKLOG_SECONDS = 120.0
+"""A site first serves the requests that have waited for it. An undo would make its visitors wait again."""
 SETTLE_SECONDS = 1.0
 """The ingress can still use an old pod or route for this long."""
 POLL_SECONDS = 0.5
@@ -42,7 +44,7 @@ MAX_BODY_BYTES = 64
 NO_RESPONSE = 0
 _NO_ROUTE = b"404 page not found\n"
 """Traefik's response for an unknown hostname. Go's web server has the same one, so it ends only the wait."""
-_UNAVAILABLE = (NO_RESPONSE, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
+_UNAVAILABLE = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 
 
 @dataclass(frozen=True)
@@ -191,6 +193,8 @@ class _Observation:
 
     def choose_patience(self, is_new: bool, has_record: bool) -> float:
         """Return the number of seconds for which this state is normal after a release."""
+        if self.worst and self.worst.status == NO_RESPONSE:
+            return BACKLOG_SECONDS
         if self.worst and self.failure:
             return UNAVAILABLE_SECONDS if self.worst.status in _UNAVAILABLE else ERROR_SECONDS
         if is_new and self.has_certificate is False and not self.issuer_message:

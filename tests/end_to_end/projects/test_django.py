@@ -8,6 +8,8 @@ from fairlead_testing.lab import django_site
 from fairlead_testing.lab.deploy_lab import use_installation
 
 pytestmark = pytest.mark.timeout(1800)
+RATE = 3
+"""Requests per second. Django shares two cores with three servers. `make bench` tests a higher rate with nginx."""
 GIT = "git -c user.name=test -c user.email=test@site.test"
 
 
@@ -21,7 +23,7 @@ def test_site_survives_a_rename_a_broken_template_and_a_checkout_without_secrets
     lab.wait_for_certificate(user.json("fairlead deploy --host shop.site.test=web:8000"))
 
     django_site.build_version(user, 2, "two")
-    with lab.count_pages("shop", "/upload") as uploads, lab.count_pages("shop") as pages:
+    with lab.count_pages("shop", "/upload", rate=RATE) as uploads, lab.count_pages("shop", rate=RATE) as pages:
         user.run("fairlead deploy")
     assert pages.keys() == {"one", "two"}, pages
     assert all(text.startswith("stored ") for text in uploads), uploads
@@ -29,14 +31,14 @@ def test_site_survives_a_rename_a_broken_template_and_a_checkout_without_secrets
     assert sorted(json.loads(lab.request("shop", "/uploads")[1])) == stored
 
     django_site.build_version(user, 3, "{% no_such_tag %}")
-    with lab.count_pages("shop") as pages:
+    with lab.count_pages("shop", rate=RATE) as pages:
         broken = user.json("fairlead deploy", code=1)
     assert (broken["failure"]["code"], broken["restored_release"], pages.keys()) == ("site-failed", 2, {"two"}), pages
     assert any("no_such_tag" in line for line in broken["failure"]["log_lines"])
 
     django_site.build_version(user, 4, "four", store="postgres")
     user.run("fairlead deploy", code=1)
-    with lab.count_pages("shop", "/upload") as uploads:
+    with lab.count_pages("shop", "/upload", rate=RATE) as uploads:
         user.run("fairlead deploy --yes")
     acknowledged = {text.removeprefix("stored ") for text in uploads if text.startswith("stored ")}
     assert set(json.loads(lab.request("shop", "/uploads")[1])) >= {*stored, *acknowledged}

@@ -53,8 +53,8 @@ class DeployLab:
         except ssl.SSLCertVerificationError:
             return None
 
-    def count_pages(self, site, post_path=""):
-        return count_pages(f"{site}.site.test", self.addresses, self.ca, post_path)
+    def count_pages(self, site, post_path="", **options):
+        return count_pages(f"{site}.site.test", self.addresses, self.ca, post_path, **options)
 
 
 def use_installation(cluster, pebble, directory):

@@ -103,7 +103,7 @@ def request_page(hostname, address, ca, path="/", headers=None, body=None):
     """Return the status and the body of an HTTPS request. A request with a body is a POST."""
     tls = ssl.create_default_context(cafile=ca)
     with (
-        socket.create_connection((address, 443), HOLD_SECONDS + 10) as plain,
+        socket.create_connection((address, 443), 2 * HOLD_SECONDS) as plain,
         closing(HTTPConnection(hostname)) as connection,
     ):
         connection.sock = tls.wrap_socket(plain, server_hostname=hostname)
@@ -113,7 +113,7 @@ def request_page(hostname, address, ca, path="/", headers=None, body=None):
 
 
 @contextmanager
-def count_pages(hostname, addresses, ca, post_path=""):
+def count_pages(hostname, addresses, ca, post_path="", rate=REQUESTS_PER_SECOND):
     """Visit a site through all addresses during the block. Yield a counter of the pages and errors, for afterward.
 
     With `post_path`, each visitor posts a unique text instead.
@@ -131,9 +131,9 @@ def count_pages(hostname, addresses, ca, post_path=""):
             results.append(repr(error))
 
     def keep_visiting():
-        with ThreadPoolExecutor(REQUESTS_PER_SECOND * HOLD_SECONDS) as pool:
+        with ThreadPoolExecutor(rate * HOLD_SECONDS) as pool:
             count = 0
-            while not is_over.wait(1 / REQUESTS_PER_SECOND):
+            while not is_over.wait(1 / rate):
                 count += 1
                 pool.submit(visit, addresses[count % len(addresses)])
 

@@ -182,6 +182,14 @@ def test_front_page_that_changes_to_500_is_rolled_back_at_once(user, cluster, fi
     assert (result.restored_release, result.failure["log_lines"], cluster.request(HOST)) == (1, ["Traceback"], 200)
 
 
+def test_site_that_works_through_its_backlog_is_not_rolled_back(user, cluster, monkeypatch):
+    user.deploy(build_shop())
+    request = cluster.request
+    busy_until = cluster.now + 100
+    monkeypatch.setattr(cluster, "request", lambda host: request(host) if cluster.now >= busy_until else None)
+    assert user.deploy(build_shop("shop:2")).state == "deployed"
+
+
 def test_site_that_a_removed_service_breaks_gets_it_back(user, cluster):
     cluster.front_page = lambda pod: 200 if "cache" in cluster.objects["Service"] else 500
     user.deploy({**build_shop(), "cache": {"image": "redis"}})
