@@ -17,7 +17,6 @@ from fairlead_cli.deploy.decisions.stores import find_data_images, keep_store_im
 from fairlead_cli.deploy.history import History, find_projects
 from fairlead_cli.deploy.images import ImageOptions, ImageSupply, list_unknown_images
 from fairlead_cli.deploy.lock import lock_project
-from fairlead_cli.deploy.planning import observe
 from fairlead_cli.deploy.registry import ProjectRegistry
 from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
 from fairlead_cli.deploy.rollout import observe_settled
@@ -175,7 +174,9 @@ class Deployment:
         history = self._history
         current = history.current
         if current and history.is_interrupted:  # A store keeps the image that has last run on its data.
-            current, _ = keep_store_images(current, history, find_data_images(history, observe(self._namespace)))
+            current, _ = keep_store_images(
+                current, history, find_data_images(history, observe_settled(self._namespace, history))
+            )
         return self._supply.choose_images(history.releases, current)
 
     def _push(self, images: Mapping[str, Image]) -> dict[str, Image]:

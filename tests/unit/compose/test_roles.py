@@ -95,6 +95,15 @@ def test_role_that_is_uncertain_or_impossible_is_refused(spec, others):
             {"db": DATABASE | depend_on("logs"), "logs": {"image": "vector"}, "migrate": MIGRATION},
             ["logs", "db", "migrate"],
         ),
+        (
+            {
+                "db": DATABASE,
+                "api": {"image": "api", **depend_on("db")},
+                "metrics": {"image": "postgres-exporter", **mount("metrics"), **depend_on("api")},
+                "migrate": MIGRATION,
+            },
+            ["db", "migrate", "api", "metrics"],
+        ),
         ({"db": DATABASE | depend_on("init"), "init": {"image": "tools", **ONCE}}, ["init", "db"]),
         ({"db": DATABASE, "chown": {"image": "tools", **ONCE, **mount("db")}}, ["chown db"]),
     ],

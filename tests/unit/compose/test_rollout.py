@@ -260,7 +260,8 @@ def test_rollback_does_not_race_with_a_store_that_is_about_to_start(user, cluste
 
 
 @pytest.mark.parametrize(
-    ("tag", "is_refused"), [("15", True), ("16.1-alpine", True), ("16", False), ("17.0", False), ("1c2d3e4", False)]
+    ("tag", "is_refused"),
+    [("15", True), ("16.1-alpine", True), ("16", False), ("17.0", False), ("1c2d3e4", False), ("15rc1", True)],
 )
 def test_lower_version_of_a_store_needs_consent(user, tag, is_refused):
     user.deploy(build_shop(database="postgres:16.4"))

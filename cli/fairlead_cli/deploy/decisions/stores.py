@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 
 from fairlead_cli.deploy.decisions.releases import (
@@ -34,7 +34,7 @@ from fairlead_cli.deploy.translation.objects import (
 )
 from fairlead_cli.deploy.translation.writers import list_written_claims, map_writers
 
-_VERSION = re.compile(r":[a-z]{0,3}([0-9]{1,6}(?:\.[0-9]{1,9})*)(?:[_-][^/:]*)?$")
+_VERSION = re.compile(r":(?!(?=[0-9]*[a-f])[0-9a-f]{7,}(?:[_-]|$))[a-z]{0,3}([0-9]{1,9}(?:\.[0-9]{1,9})*)[^/:]*$")
 """The version at the start of a tag. A commit's hash is not a version."""
 
 
@@ -143,16 +143,22 @@ def _replace_image(deployment: Document, reference: str) -> Document:
 
 def list_downgrades(release: ProjectRelease, history: Releases) -> Iterator[str]:
     """Yield a sentence for each store whose new `image` has a lower version, or has run before the present one."""
-    images = [image for item in history.deployed for image in item.images.values()]
-    earlier = {image.source for image in images}
+    earlier = {image.source for item in history.deployed for image in item.images.values()}
+    stores = [item for past in history.deployed for item in past.objects if is_store(item)]
     sources = {to_object_name(name): image.source for name, image in release.images.items()}
     for deployment, _, reference in list_other_images(release, release.data_images):
         wanted = sources[get_name(deployment)]
         image = _find_image(history, reference)
         newer = image.source if image else "a later image"
         is_older_tag = wanted != newer and (image is None or wanted in earlier or _has_lower_version(wanted, newer))
-        if is_older_tag or any(item.reference == get_image(deployment) for item in images):
+        if is_older_tag or _has_run_before(deployment, stores):
             yield f"{get_name(deployment)} gets the earlier {wanted}, although {newer} may have upgraded its data."
+
+
+def _has_run_before(deployment: Document, stores: Iterable[Document]) -> bool:
+    """Return whether one of these earlier stores has run a Deployment's image on its volume."""
+    claims = list_written_claims(deployment)
+    return any(get_image(item) == get_image(deployment) and claims & list_written_claims(item) for item in stores)
 
 
 def _has_lower_version(source: str, other: str) -> bool:

@@ -104,9 +104,10 @@ def order_services(
 
 
 def _list_early_stores(declared: Mapping[str, set[str]], roles: Mapping[str, Role], migrated: Set[str]) -> set[str]:
-    """Return the stores that need no `migrated` service. Others, such as Prometheus, would start it before its job."""
-    stores = (name for name, role in roles.items() if role is Role.STORE)
-    return {name for name in stores if migrated.isdisjoint(_add_dependencies({name}, declared))}
+    """Return the stores that need no `migrated` app and no client of a store, which must start after the jobs."""
+    stores = {name for name, role in roles.items() if role is Role.STORE}
+    clients = {name for name, role in roles.items() if role is Role.APP and declared[name] & stores}
+    return {name for name in stores if _add_dependencies({name}, declared).isdisjoint({*migrated, *clients})}
 
 
 def _add_role_order(
