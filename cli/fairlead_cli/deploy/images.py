@@ -152,16 +152,19 @@ class ImageSupply:
 
     def _list_kept(self, current: ProjectRelease) -> dict[str, Image]:
         """Return the deployed image for each service that has the `image` of a store, also under a new name."""
-        images = (current.images[name] for name in current.stores if self._can_keep(name))
-        store_images = {normalize_reference(image.source): image for image in images}
-        sources = {name: name_local_image(self._project, name) for name in self._project.services}
-        return {
-            name: replace(store_images[normalize_reference(source)], source=source)
-            for name, source in sources.items()
-            if normalize_reference(source) in store_images
-            and self._can_keep(name)
-            and not (source in self._sources or "@" in source)
-        }
+        stores = [name for name in current.stores if self._can_keep(name)]
+        kept = {}
+        for name in filter(self._can_keep, self._project.services):
+            source = name_local_image(self._project, name)
+            matching = [
+                store
+                for store in stores
+                if normalize_reference(current.images[store].source) == normalize_reference(source)
+            ]
+            if matching and not (source in self._sources or "@" in source):
+                # After an interrupted `--pull`, two stores can have different images of one tag.
+                kept[name] = replace(current.images[name if name in matching else matching[0]], source=source)
+        return kept
 
     def _can_keep(self, name: str) -> bool:
         is_app = get_field(self._project.services, name, "x-fairlead", "role") == "app"
