@@ -62,9 +62,10 @@ class Edition(IntEnum):
     The storage add-ons stay ready while an API server is slow.
     """
     VERSION_0_7 = 20
-    """The ingress can keep visitors waiting while a release replaces a site's only pod. No container changes.
+    """The ingress can keep visitors waiting while a release replaces a site's only pod.
 
-    A tenant's NetworkPolicies let a Compose project's `networks` isolate its services.
+    Traefik closes idle connections before applications do. A tenant's NetworkPolicies let a Compose project's
+    `networks` isolate its services.
     """
 
 

@@ -221,6 +221,19 @@ def test_a_response_is_complete_if_it_starts_before_traefik_has_finished_the_req
         assert response.read() == body
 
 
+def test_traefik_closes_an_idle_connection_before_an_application_would(site):
+    """An application that closes a connection while Traefik reuses it fails a POST. Traefik's default is 90 s."""
+    with site.network.call(lambda: socket.create_server((POD, APP_PORT + 2))) as server, site.connect() as client:
+        server.settimeout(30)
+        client.sendall(b"GET / HTTP/1.1\r\nHost: slow.test\r\n\r\n")
+        with server.accept()[0] as pod, pod.makefile("rb") as request:
+            pod.settimeout(30)
+            request.readline()
+            http.client.parse_headers(request)
+            pod.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
+            assert request.read() == b""
+
+
 def test_a_service_without_pods_returns_503_for_its_prefix_only(site):
     statuses = {path: site.fetch("app.test", path).status for path in ("/api", "/api/users", "/apiary")}
     assert statuses == {"/api": 503, "/api/users": 503, "/apiary": 200}

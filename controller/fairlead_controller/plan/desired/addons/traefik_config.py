@@ -38,6 +38,8 @@ _RETRY = {"retry": {"attempts": 12, "initialInterval": "20ms"}}
 Concurrent requests share the round robin, so with two replicas, each attempt has an even chance of the failed one.
 """
 _DIAL_TIMEOUT = "500ms"
+_IDLE_FLAG = "--serverstransport.forwardingtimeouts.idleconntimeout=1s"
+"""A POST fails with status 502 if its application closes the idle connection just then. Gunicorn does after 2 s."""
 _HOLD_RETRY = {"retry": {"attempts": 1000, "initialInterval": "250ms", "timeout": f"{HOLD_SECONDS}s"}}
 """The timeout ends a request before its last attempt. After that attempt, `_RETRY` would start the wait again."""
 _HOLD_TRANSPORT = {"maxIdleConnsPerHost": -1, "forwardingTimeouts": {"dialTimeout": _DIAL_TIMEOUT}}
@@ -168,6 +170,8 @@ def build_command(cluster: Cluster) -> list[str]:
         # A pod responds within milliseconds. An ExternalName needs a DNS query, and can be on another continent.
         dial_timeout = "2s" if settings.allow_external_names else _DIAL_TIMEOUT
         command += (*_UPTIME_FLAGS, f"--serverstransport.forwardingtimeouts.dialtimeout={dial_timeout}")
+    if cluster.edition >= Edition.VERSION_0_7:
+        command.append(_IDLE_FLAG)
     if has_metrics(cluster):
         command += _METRICS_FLAGS
     if has_gate(cluster):
