@@ -6,7 +6,7 @@ finished meanwhile.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -92,7 +92,7 @@ def translate_offline(compose: Compose, hosts: HostChanges, options: ImageOption
     project = compose.read_project(_warn)
     supply = ImageSupply(project, None, options)
     supply.build(compose)
-    images = supply.choose_images([], None)
+    images = supply.choose_images([], None, {})
     translation = translate_project(project, images, Target(hosts.added))
     message = f"The NetworkPolicies assume the pod CIDR {DEFAULT_POD_CIDR}. Replace it if your cluster has another."
     notes = [*translation.notes, *supply.list_notes(images), Note("default-pod-cidr", "", message)]
@@ -119,6 +119,7 @@ class Deployment:
         self._project = compose.recall(self._recalled).read_project(_warn)
         self._registry = ProjectRegistry(session, self._namespace.name)
         self._supply = ImageSupply(self._project, self._registry, image_options)
+        self._claims: Mapping[str, Set[str]] = {}
         facts = read_network_facts(session, self._namespace)
         self._target = replace(
             read_limits(self._namespace),
@@ -140,7 +141,7 @@ class Deployment:
                 f"Add `-p {other}` to update it, or `-p {self.name}` to create a separate project.",
                 reason=Reason.RELEASE_REJECTED,
             )
-        self._draft_release(list_unknown_images(self._project))
+        self._claims = self._draft_release(list_unknown_images(self._project)).release.written_claims
         self._supply.build(self._compose)
         return self._draft_release(self._choose_images())
 
@@ -177,7 +178,7 @@ class Deployment:
             current, _ = keep_store_images(
                 current, history, find_data_images(history, observe_settled(self._namespace, history))
             )
-        return self._supply.choose_images(history.releases, current)
+        return self._supply.choose_images(history.releases, current, self._claims)
 
     def _push(self, images: Mapping[str, Image]) -> dict[str, Image]:
         try:

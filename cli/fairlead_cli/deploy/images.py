@@ -10,7 +10,7 @@ every other tag is pulled. Only an image that exists nowhere but on this machine
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
@@ -88,10 +88,15 @@ class ImageSupply:
             print_err(f"Building {', '.join(users)} for {platform}.")
             compose.build(names, platform, self._docker.host, _print_indented)
 
-    def choose_images(self, releases: Sequence[ProjectRelease], current: ProjectRelease | None) -> dict[str, Image]:
-        """Return each service's image. An image that the registry does not have yet has its local name."""
+    def choose_images(
+        self, releases: Sequence[ProjectRelease], current: ProjectRelease | None, claims: Mapping[str, Set[str]]
+    ) -> dict[str, Image]:
+        """Return each service's image. An image that the registry does not have yet has its local name.
+
+        `claims` has the volumes to which each service will write.
+        """
         known = {image.key: image for release in releases for image in release.images.values()}
-        self._kept = self._list_kept(current) if current else {}
+        self._kept = self._list_kept(current, claims) if current else {}
         deployed = self._list_deployed(current) if current else {}
         self._pull_images(deployed)
         images = {}
@@ -150,20 +155,22 @@ class ImageSupply:
             if image and image.source == name_local_image(self._project, name)
         }
 
-    def _list_kept(self, current: ProjectRelease) -> dict[str, Image]:
-        """Return the deployed image for each service that has the `image` of a store, also under a new name."""
-        stores = [name for name in current.stores if self._can_keep(name)]
+    def _list_kept(self, current: ProjectRelease, claims: Mapping[str, Set[str]]) -> dict[str, Image]:
+        """Return the deployed image for each service that has the `image` of a store.
+
+        Stores can have different images of one tag. A service gets that of its volume, whatever its name is.
+        """
+        stores = {name: volumes for name, volumes in current.stores.items() if self._can_keep(name)}
         kept = {}
         for name in filter(self._can_keep, self._project.services):
             source = name_local_image(self._project, name)
-            matching = [
-                store
-                for store in stores
+            ranks = {
+                store: (not volumes.isdisjoint(claims.get(name, ())), store == name)
+                for store, volumes in stores.items()
                 if normalize_reference(current.images[store].source) == normalize_reference(source)
-            ]
-            if matching and not (source in self._sources or "@" in source):
-                # After an interrupted `--pull`, two stores can have different images of one tag.
-                kept[name] = replace(current.images[name if name in matching else matching[0]], source=source)
+            }
+            if ranks and not (source in self._sources or "@" in source):
+                kept[name] = replace(current.images[max(ranks, key=ranks.__getitem__)], source=source)
         return kept
 
     def _can_keep(self, name: str) -> bool:

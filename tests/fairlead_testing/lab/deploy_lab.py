@@ -1,5 +1,6 @@
 """A default installation with HTTPS, volume backups and one tenant, for the tests of `fairlead deploy`."""
 
+import os
 import shutil
 import ssl
 from contextlib import contextmanager
@@ -40,9 +41,9 @@ class DeployLab:
         return request_page(f"{site}.site.test", self.addresses[-1], self.ca, path, headers)
 
     def wait_for_certificate(self, result):
-        """Wait for a certificate that `deploy` has reported as missing. It waits longer if it resolves the hostname."""
+        """Wait for a certificate that `deploy` has reported as missing, or that a kept lab has from an earlier CA."""
         [site] = result["sites"]
-        if not site["has_certificate"]:
+        if not site["has_certificate"] or os.environ.get("FAIRLEAD_KEEP_LABS"):
             hostname = site["url"].removeprefix("https://")
             for address in self.addresses:
                 eventually(partial(self._is_trusted, hostname, address), f"{hostname} has a certificate", 300)

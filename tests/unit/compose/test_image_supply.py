@@ -59,12 +59,15 @@ class World(EngineImages):
         self.project = Project({"name": "shop", "services": specs}, "/shop")
         supply = ImageSupply(self.project, self, options or ImageOptions())
         releases = [self.current] if self.current else []
-        supply.choose_images(releases, self.current)
-        images = supply.choose_images(releases, self.current)  # A deployment chooses again under the lock.
+        claims = {name: {spec.get("x-volume", name)} for name, spec in specs.items()}
+        supply.choose_images(releases, self.current, claims)
+        images = supply.choose_images(releases, self.current, claims)  # A deployment chooses again under the lock.
         self.notes = {(note.code, note.service) for note in supply.list_notes(images)}
         self.stored |= {image.key for image in images.values()}
         pushed = {name: replace(image, reference=self.find_reference(image)) for name, image in images.items()}
-        self.current = SimpleNamespace(images=pushed, stores=specs.keys() & {"db", "postgres"})
+        self.current = SimpleNamespace(
+            images=pushed, stores={name: claims[name] for name in specs.keys() & {"db", "postgres"}}
+        )
         return {name: image.config["Cmd"][0] for name, image in images.items()}
 
     def list_risks(self):
@@ -209,3 +212,14 @@ def test_origin_of_an_image_is_read_from_both_image_stores(monkeypatch, info, ap
     docker.info = info
     monkeypatch.setattr(docker, "_run_docker", lambda *arguments, timeout: api)
     assert docker.is_local_only("nginx:1", details) == is_local
+
+
+def test_stores_that_swap_their_names_keep_the_images_of_their_volumes(world):
+    old, new = ({"image": "postgres:16", "x-volume": name} for name in ("old", "new"))
+    world.deploy(services={"db": old})
+    world.tags["postgres:16"] = "2"
+    assert world.deploy(services={"db": old, "postgres": new | {"pull_policy": "always"}}) == {
+        "db": "1",
+        "postgres": "2",
+    }
+    assert world.deploy(services={"db": new, "postgres": old}) == {"db": "2", "postgres": "1"}

@@ -93,7 +93,16 @@ def test_role_that_is_uncertain_or_impossible_is_refused(spec, others):
         ),
         (
             {"db": DATABASE | depend_on("logs"), "logs": {"image": "vector"}, "migrate": MIGRATION},
+            ["migrate", "logs", "db"],
+        ),
+        (
+            {"db": DATABASE | depend_on("logs"), "logs": {"image": "vector"}, "migrate": MIGRATION | depend_on("db")},
             ["logs", "db", "migrate"],
+        ),
+        (
+            {"db": DATABASE, "api": {"image": "api"}, "metrics": DATABASE | mount("metrics") | depend_on("api")}
+            | {"migrate": MIGRATION},
+            ["db", "migrate", "api", "metrics"],
         ),
         (
             {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -10,6 +10,7 @@ from fairlead_cli.deploy.translation.inputs import Document, Image, Inputs, Targ
 from fairlead_cli.deploy.translation.objects import MANAGER, MANAGER_LABEL, get_label, get_name, to_object_name
 from fairlead_cli.deploy.translation.services import ROLE_LABEL, Role
 from fairlead_cli.deploy.translation.translate import Stages
+from fairlead_cli.deploy.translation.writers import list_written_claims
 
 CLAIM = "PersistentVolumeClaim"
 WORKLOAD_KINDS = ("Deployment", "Job", "CronJob")
@@ -64,10 +65,18 @@ class ProjectRelease:
         return (document for stage in self.stages for document in stage)
 
     @property
-    def stores(self) -> Collection[str]:
-        """The names in Compose of the services with the role `store`."""
-        names = set(map(get_name, filter(is_store, self.objects)))
-        return [name for name in self.images if to_object_name(name) in names]
+    def written_claims(self) -> Mapping[str, Set[str]]:
+        """The volumes to which each long-running service writes, by its name in Compose."""
+        return self._map_claims(item for item in self.objects if item["kind"] == "Deployment")
+
+    @property
+    def stores(self) -> Mapping[str, Set[str]]:
+        """The same for the services with the role `store`."""
+        return self._map_claims(filter(is_store, self.objects))
+
+    def _map_claims(self, deployments: Iterable[Document]) -> dict[str, Set[str]]:
+        claims = {get_name(item): list_written_claims(item) for item in deployments}
+        return {name: claims[to_object_name(name)] for name in self.images if to_object_name(name) in claims}
 
     def has_objects_of(self, other: ProjectRelease) -> bool:
         """Return whether two releases have the same objects, in any order."""

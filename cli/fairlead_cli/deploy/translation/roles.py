@@ -85,9 +85,7 @@ def order_services(
     """
     by_name = {service.name: service for service in services}
     declared = {service.name: get_map(service.spec, "depends_on").keys() & by_name.keys() for service in services}
-    jobs = {name for name, role in roles.items() if role is Role.JOB}
-    migrated = {name for name in _list_own_code(services, published | jobs) if roles[name] is Role.APP}
-    needs = _add_role_order(declared, _list_early_stores(declared, roles, migrated), jobs, claims)
+    needs = _add_role_order(declared, roles, claims)
     sorter = TopologicalSorter(needs)
     try:
         sorter.prepare()
@@ -103,17 +101,17 @@ def order_services(
     return [[by_name[name] for name in sorted(group)] for group in groups if group]
 
 
-def _list_early_stores(declared: Mapping[str, set[str]], roles: Mapping[str, Role], migrated: Set[str]) -> set[str]:
-    """Return the stores that need no `migrated` app and no client of a store, which must start after the jobs."""
-    stores = {name for name, role in roles.items() if role is Role.STORE}
-    clients = {name for name, role in roles.items() if role is Role.APP and declared[name] & stores}
-    return {name for name in stores if _add_dependencies({name}, declared).isdisjoint({*migrated, *clients})}
-
-
 def _add_role_order(
-    declared: Mapping[str, set[str]], stores: Set[str], jobs: Set[str], claims: Mapping[str, Set[str]]
+    declared: Mapping[str, set[str]], roles: Mapping[str, Role], claims: Mapping[str, Set[str]]
 ) -> dict[str, set[str]]:
-    """Return the services that must be ready before each service."""
+    """Return the services that must be ready before each service.
+
+    An app that starts before a migration serves the old schema, so only a job's own `depends_on` moves an app forward.
+    A store that needs any other app starts after that app.
+    """
+    stores, jobs, apps = ({name for name in roles if roles[name] is role} for role in (Role.STORE, Role.JOB, Role.APP))
+    late = apps - _add_dependencies(jobs, declared)
+    stores = {store for store in stores if late.isdisjoint(_add_dependencies({store}, declared))}
     early = _add_dependencies(stores | jobs, declared)
     needs = {name: needed if name in early else needed | early for name, needed in declared.items()}
     first = {store for store in stores if jobs.isdisjoint(_add_dependencies({store}, declared))}
