@@ -150,7 +150,8 @@ class SessionRegistry:
 
     def forget(self, node_id: str) -> None:
         """End the session of a deleted node, and discard its presence, resource usage and observations."""
-        if (session := self._sessions.get(node_id)) is not None:
+        # The stream closes later. A message that arrives until then must not make the node present again.
+        if (session := self._sessions.pop(node_id, None)) is not None:
             session.end("This node was deleted from the fleet.", ENROLL_AGAIN_HINT, Reason.NODE_REMOVED)
         self._presence.forget(node_id)
         self._usage.forget(node_id)

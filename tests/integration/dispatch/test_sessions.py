@@ -324,6 +324,18 @@ async def test_hello_updates_node_facts_and_keeps_the_address() -> None:
     assert (node.facts.docker_version, node.address) == ("28.0.0", "127.0.0.1")
 
 
+async def test_late_message_does_not_bring_back_a_forgotten_node() -> None:
+    async with run_fleet_server() as server:
+        node_id, agent = make_agent(server)
+        sessions = server.dispatch.sessions
+        async with agent.session() as session:
+            await session.hello(FACTS)
+            ending = sessions.get_session(node_id)
+            sessions.forget(node_id)
+            sessions.on_message(ending)  # the stream stays open until the session's task runs again
+            assert (sessions.get_connected_ids(), sessions.get_session(node_id)) == (frozenset(), None)
+
+
 async def test_the_controller_ends_sessions_when_it_stops() -> None:
     server = FleetServer()
     async with run_fleet_server(server):
