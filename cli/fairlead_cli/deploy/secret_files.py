@@ -18,11 +18,11 @@ from typing import IO
 from fairlead_cli.deploy.local_files import find_project_root
 from fairlead_cli.deploy.translation.arguments import SECRET_WORD
 from fairlead_cli.deploy.translation.inputs import MAX_FILE_BYTES, Project
-from fairlead_cli.deploy.translation.objects import MANAGER, MANAGER_LABEL
 from fairlead_cli.deploy.translation.volumes import DirectoryUse
 from fairlead_cli.images import archive
 from fairlead_wire.errors import Problem, Refused
 from fairlead_wire.kubernetes.object_fields import get_map
+from fairlead_wire.protocol.projects import MANAGER, MANAGER_LABEL
 from fairlead_wire.reasons import Reason
 
 MIN_DISTINCT_BYTES = 6

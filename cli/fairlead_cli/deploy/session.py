@@ -16,7 +16,7 @@ import typer
 from fairlead.api.v1 import kubeconfigs_pb2, tenants_pb2
 from fairlead_cli.connection.client import Client
 from fairlead_cli.deploy.translation.inputs import Document
-from fairlead_cli.deploy.translation.objects import API_VERSIONS, MANAGED, MANAGER, get_name
+from fairlead_cli.deploy.translation.objects import API_VERSIONS, MANAGED, get_name
 from fairlead_cli.framework.cluster_argument import find_only_cluster
 from fairlead_cli.framework.options import get_global_options, run_with_client
 from fairlead_cli.kubeconfigs.api_client import PATIENCE_SECONDS, ApiAccess, ApiClient, ApiError
@@ -30,6 +30,7 @@ from fairlead_cli.local_state.recovery_files import list_clusters
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import Denied, FairleadError, Refused
 from fairlead_wire.kubernetes.object_fields import get_list
+from fairlead_wire.protocol.projects import MANAGER
 from fairlead_wire.reasons import Reason
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 

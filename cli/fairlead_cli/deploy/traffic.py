@@ -25,20 +25,13 @@ from fairlead_cli.deploy.translation.isolation import (
     list_pod_labels,
 )
 from fairlead_cli.deploy.translation.network import find_hosts
-from fairlead_cli.deploy.translation.objects import (
-    MANAGER,
-    MANAGER_LABEL,
-    SERVICE_LABEL,
-    build_labels,
-    get_label,
-    get_name,
-    get_pod_template,
-)
+from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, build_labels, get_label, get_name, get_pod_template
 from fairlead_cli.framework.options import run_with_client
 from fairlead_cli.kubeconfigs.api_client import ApiError
 from fairlead_wire.applications.fields import matches_selector
 from fairlead_wire.kubernetes.network_isolation import INTERNAL_LABEL, SEPARATED_LABEL, TENANT_POLICY, is_confined
 from fairlead_wire.kubernetes.object_fields import get_field, get_list, get_map
+from fairlead_wire.protocol.projects import MANAGER, MANAGER_LABEL
 
 WITHOUT_RECORDS = "!fairlead.dev/release,owner!=helm"
 """The label selector that omits the large Secrets with the records of releases."""

@@ -20,15 +20,10 @@ def list_backups(volume: volumes_pb2.Volume) -> list[volumes_pb2.VolumeBackup]:
     return sorted(backups, key=lambda backup: backup.create_time.ToNanoseconds(), reverse=True)
 
 
-def find_copies(listing: volumes_pb2.ListVolumesResponse, node: str, unreachable: Collection[str] = ()) -> Copies:
-    """Return the newest usable copy of each volume on a lost node."""
+def find_copies(listing: volumes_pb2.ListVolumesResponse, node: str) -> Copies:
+    """Return the copy that the controller would restore for each volume on a lost node."""
     copies = {item.claim: NO_COPY for item in listing.unsupported_volumes if item.node == node}
-    for volume in listing.volumes:
-        if volume.node == node:
-            survivors = (item for item in list_backups(volume) if item.node not in (node, *unreachable))
-            usable = (item for item in survivors if not (item.damaged or item.earlier_volume))
-            copies[volume.claim] = next((item.create_time.seconds for item in usable), NO_COPY)
-    return copies
+    return copies | {item.claim: item.recovery.create_time.seconds for item in listing.volumes if item.node == node}
 
 
 def read_planned_copies(change: volumes_pb2.VolumeChange, now: float) -> Copies:

@@ -95,7 +95,7 @@ def format_volume_copies_table(clusters: Sequence[clusters_pb2.Cluster], now: fl
             item.claim,
             item.node,
             format_time_ago(item.copy_time, now) or "none",
-            item.copy_node,
+            "the same server" if item.copy_node == item.node else item.copy_node,
         )
         for cluster in clusters
         for item in cluster.volume_copies.volumes[:MAX_ROWS]

@@ -194,8 +194,8 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
         ),
         "volumeCopies": (
             "Scheduled copies of local volumes on another server, which need no S3 storage and are not off-site. "
-            "Enabled by default. To exclude a PersistentVolumeClaim (PVC), annotate it with "
-            '`fairlead.dev/copy: "false"`.'
+            "A single server keeps the copies itself. Enabled by default. To exclude a PersistentVolumeClaim (PVC), "
+            'annotate it with `fairlead.dev/copy: "false"`.'
         ),
     },
     "VolumeCopySettings": {
@@ -204,7 +204,10 @@ DESCRIPTIONS: Mapping[str, Mapping[str, str]] = {
             "after you disable them."
         ),
         "interval": "Time between the copies of each volume, from `1m` to `30d`, such as `15m`, `1h` or `1d`.",
-        "retention": "Number of newest verified copies to keep for each volume, from 1 to 24.",
+        "retention": (
+            "Number of newest scheduled copies to keep for each volume, from 1 to 24. One copy of each day also stays "
+            "for a week."
+        ),
     },
     "VolumeBackupSettings": {
         "enabled": "Whether volume backups are scheduled. The shorthand is `volumes: true`. Disabling deletes nothing.",

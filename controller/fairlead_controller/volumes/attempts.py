@@ -25,6 +25,8 @@ class Attempt:
     waits_for: str = ""
     started_at: float = inf
     """The Unix time at which the phase first left the queue."""
+    is_captured: bool = False
+    """Whether later writes cannot reach a release's copy, although it is not uploaded yet."""
 
     def count_bytes(self, count: int) -> None:
         """Add to the bytes that were sent to or read from the bucket."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
 
 from fairlead_controller.model.backups.volumes import Volume, VolumeBackup
 from fairlead_controller.volumes.consistency import list_writers
@@ -22,6 +23,11 @@ class BackupSource:
     generation: int
     parent: VolumeBackup | None
     signature: str = ""
+    pod_group: str = ""
+    details: Mapping[str, Any] = field(default_factory=dict)
+    """Further fields of the new backup."""
+    on_capture: Callable[[], Awaitable[None]] | None = None
+    """Runs once later writes cannot reach the backup. It can raise `FairleadError` to reject the captured data."""
 
     @staticmethod
     async def open(repository: ResticRepository, volume: Volume, node: str) -> BackupSource:
@@ -33,6 +39,10 @@ class BackupSource:
         parent = None if record.is_suspect else next(iter(record.backups), None)
         generation = (await repository.access.run_step(node, volume)).generation
         return BackupSource(repository, volume, node, writers, generation, parent)
+
+    def list_partners(self, sources: Iterable[BackupSource]) -> tuple[str, ...]:
+        """Return the other claims of this volume's pods."""
+        return tuple(item.volume.claim for item in sources if item is not self and item.pod_group == self.pod_group)
 
     @property
     def has_remote_writers(self) -> bool:

@@ -37,6 +37,7 @@ from fairlead_controller.volumes.objects import (
 from fairlead_wire.applications.fields import find_condition
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.images.references import normalize_reference
+from fairlead_wire.kubernetes.object_fields import get_annotations
 from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.reasons import Reason
 
@@ -190,6 +191,11 @@ class ClusterAccess:
             return []  # A restored controller does not know a node that joined after its backup.
         users = parse_users(await self.list_objects("pods", volume.namespace), volume.claim)
         return [user for user in users if user.node == volume.node]
+
+    async def read_mark(self, volume: Volume) -> str:
+        """Return the present mark of a project's volume."""
+        claim = await self.request("GET", get_claim_path(volume.claim)) if volume.project else {}
+        return replace(volume, annotations=tuple(get_annotations(claim).items())).mark
 
     async def read_readiness(self, volume: Volume) -> dict[str, bool]:
         """Return whether each pod that uses a volume is ready, by NAMESPACE/NAME."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -80,6 +80,7 @@ class Freeze:
     volumes: Sequence[Volume]
     exempt: Collection[str]
     limit: FreezeLimit
+    after_thaw: Callable[[], Awaitable[None]] | None = None
     pods: list[VolumeUser] | None = None
     seconds: float = 0.0
     is_complete: bool = False
@@ -131,6 +132,8 @@ class Freeze:
         except Refused as error:
             raise Refused(error.message, self.limit.remedies) from None
         await self.check_no_new_writers()
+        if self.after_thaw:
+            await self.after_thaw()
         self.is_complete = True
 
     async def check_no_new_writers(self) -> None:

@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 
 from fairlead_controller.backups.dependencies import BackupDependencies
-from fairlead_controller.model.backups.volumes import VolumeInventory, VolumeRepository
+from fairlead_controller.model.backups.volumes import VolumeBackup, VolumeInventory, VolumeRepository, get_holder
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.event import Event
 from fairlead_controller.plan.operations.copy_expiry import (
     UNUSED_SECONDS,
     CopyUse,
     judge_repository,
-    list_surplus_copies,
 )
+from fairlead_controller.plan.operations.copy_space import list_surplus_copies
 from fairlead_controller.volumes.holders import CopyHolders
 from fairlead_wire.errors import FairleadError
 
@@ -35,19 +36,26 @@ class CopyCleaner:
         records = self.holders.list_repositories()
         for name in sorted({record.cluster for record in records}):
             with suppress(FairleadError):  # The next round tries again.
-                await self._free_space(await self.get_inventory(name))
+                await self._free_space(name)
                 await self._clean_cluster(name)
 
-    async def _free_space(self, inventory: VolumeInventory) -> None:
-        """Expire the older copies on the nodes that are short of space. `volumes.cleanup` then deletes their data."""
-        busy = {item.repository for item in inventory.operations if item.is_running}
-        used = {record.holder for record in inventory.repositories}
-        for holder in (item for item in inventory.holders if item.name in used and not item.error):
-            for path, surplus in list_surplus_copies(inventory, holder).items():
-                if path not in busy:
-                    catalog = await self.holders.require_catalog(holder.name)
-                    async with self.lock(path):
-                        await catalog.write((await catalog.read(path)).expire(surplus))
+    async def _free_space(self, name: str) -> None:
+        """Expire old copies on the nodes that are short of space. `volumes.cleanup` then deletes their data."""
+        cluster = await self.deps.store.read(lambda stored: stored.clusters.get(name))
+        if cluster is None or not _find_surplus(cluster, await self.get_inventory(name)):
+            return
+        await self.holders.scan(0)  # A prune can have freed space since the last scan.
+        room = self.holders.describe(await self.deps.reconciler.read_state(cluster))
+        for path, surplus in _find_surplus(cluster, replace(await self.get_inventory(name), holders=room)).items():
+            catalog = await self.holders.require_catalog(get_holder(path))
+            async with self.lock(path):
+                await catalog.write(record := (await catalog.read(path)).expire(surplus))
+            oldest = datetime.fromtimestamp(min(item.created_at for item in record.backups), UTC)
+            message = (
+                f"Deleted {len(surplus)} of the copies of volume {record.volume.claim}, because {record.holder} is "
+                f"short of space. Its oldest copy is now from {oldest:%Y-%m-%d %H:%M} UTC."
+            )
+            await self._record_deletion(record, message)
 
     async def _clean_cluster(self, name: str) -> None:
         cluster = await self.deps.store.read(lambda stored: stored.clusters.get(name))
@@ -73,7 +81,11 @@ class CopyCleaner:
                     await catalog.write(replace(current, unused_since=self.deps.clock.now()))
                 else:
                     await catalog.delete_copies(current.path)
-                    await self._record_deletion(current, use)
+                    cause = (
+                        "a newer copy is verified" if use is CopyUse.REPLACED else "they have been unused for a week"
+                    )
+                    message = f"Deleted the copies of volume {record.volume.claim} on {record.holder}, because {cause}."
+                    await self._record_deletion(current, message)
 
     def _is_due(
         self, cluster: Cluster | None, inventory: VolumeInventory, record: VolumeRepository, cutoff: float
@@ -86,9 +98,13 @@ class CopyCleaner:
             case CopyUse.REPLACED:
                 return True
 
-    async def _record_deletion(self, record: VolumeRepository, use: CopyUse) -> None:
-        cause = "a newer copy is verified" if use is CopyUse.REPLACED else "they have been unused for a week"
-        message = f"Deleted the copies of volume {record.volume.claim} on {record.holder}, because {cause}."
+    async def _record_deletion(self, record: VolumeRepository, message: str) -> None:
         event = Event("volume-copies-deleted", message, record.cluster, record.holder)
         await self.deps.store.write(lambda stored: stored.events.append(event, self.deps.clock.now()))
         self.deps.feed.publish("events")
+
+
+def _find_surplus(cluster: Cluster, inventory: VolumeInventory) -> dict[str, list[VolumeBackup]]:
+    used = {record.holder for record in inventory.repositories}
+    holders = (item for item in inventory.holders if item.name in used and not item.error)
+    return dict(pair for holder in holders for pair in list_surplus_copies(cluster, inventory, holder).items())

@@ -216,7 +216,12 @@ class OperationDriver:
     ) -> PhaseRunner:
         open_repository = partial(self._open_repository, access, operation, partial(self._show_wait, group))
         partners = tuple(item.claim for item in group if item is not operation)
-        return PhaseRunner(access, operation, open_repository, is_overdue, partners)
+
+        def report_capture() -> None:
+            self.attempts[operation.id].is_captured = True
+            self._deps.feed.publish(TOPIC)
+
+        return PhaseRunner(access, operation, open_repository, is_overdue, partners, report_capture)
 
     def _show_wait(self, group: Iterable[VolumeOperation], reason: str) -> None:
         """Show users why a phase waits. An empty reason ends the wait."""
@@ -230,7 +235,7 @@ class OperationDriver:
     ) -> AsyncIterator[ResticRepository]:
         attempt = self.attempts[operation.id]
         show_wait("Waiting for another operation on the same backups.")
-        if operation.action is not VolumeAction.BACKUP:
+        if operation.action is not VolumeAction.BACKUP or operation.blocks_release:
             self._cleaner.interrupt(operation.repository)
         # A backup and a copy of one volume would share the freeze and the local copy on its node.
         is_reading = operation.phase is VolumePhase.BACK_UP

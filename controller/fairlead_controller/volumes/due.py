@@ -19,13 +19,19 @@ from fairlead_controller.plan.operations.volume_schedule import (
     list_due_backups,
 )
 from fairlead_controller.volumes.requests import Group, VolumePlanner
+from fairlead_wire.protocol.projects import CopyPurpose
 
 
 async def plan_due_copies(planner: VolumePlanner, before_listing: Sequence[VolumeOperation], now: float) -> list[Group]:
     """Return the operations that copy volumes to other nodes. The status explains why a claim is skipped."""
     busy = list_busy_claims((*before_listing, *planner.inventory.operations))
-    groups, _ = await planner.plan_copies(list_due_copies(planner.access.state.cluster, planner.full_inventory, now))
-    return [group for group in groups if busy.isdisjoint(item.claim for item in group)]
+    due = list_due_copies(planner.access.state.cluster, planner.full_inventory, now)
+    groups, _ = await planner.plan_copies(list(due), CopyPurpose.SCHEDULED)
+    return [
+        [replace(item, purpose=due.get(item.claim, due[group[0].claim])) for item in group]
+        for group in groups
+        if busy.isdisjoint(item.claim for item in group)
+    ]
 
 
 async def plan_due_backups(

@@ -27,6 +27,10 @@ class UploadLog:
     _has_other_garbage: bool = False
     """Whether the repository needs a prune regardless of these passes."""
 
+    @property
+    def uploaded_bytes(self) -> int:
+        return sum(grant.uploaded_bytes for grant in self._passes)
+
     async def begin_pass(self, catalog: VolumeCatalog, grant: Grant) -> None:
         """Record that a grant is about to upload data."""
         if not self._passes:

@@ -1,4 +1,4 @@
-"""Takes the operations on a pod's claims through one phase together.
+"""Takes the operations on the claims of a pod or a project through one phase together.
 
 All operations of a group are in the same phase, and the manager stores their results in one transaction. If one fails,
 all roll back. No pod starts on a mix of old and new contents, because all directories are set aside before any is
@@ -15,6 +15,7 @@ from functools import partial
 
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase
 from fairlead_controller.plan.operations.copy_placement import get_copy_settings
+from fairlead_controller.plan.operations.copy_retention import list_expired_copies
 from fairlead_controller.plan.operations.volume_groups import list_expired_together, list_group
 from fairlead_controller.plan.operations.volume_retention import list_expired_backups
 from fairlead_controller.plan.operations.volumes import (
@@ -30,7 +31,8 @@ from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.concurrency import run_all
 from fairlead_controller.volumes.damage import list_repository_paths
 from fairlead_controller.volumes.phases import PhaseRunner
-from fairlead_controller.volumes.tenant_errors import rewrite_error
+from fairlead_controller.volumes.repository import ResticRepository
+from fairlead_controller.volumes.tenant_errors import ClaimRefused, rewrite_error
 from fairlead_controller.volumes.unchanged import renew_if_unchanged
 from fairlead_wire.errors import FairleadError, Missing
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
@@ -82,10 +84,7 @@ class GroupRunner:
         runners = sorted(self.runners, key=lambda runner: runner.operation.claim)
         async with AsyncExitStack() as stack:
             repositories = [await stack.enter_async_context(runner.open_repository()) for runner in runners]
-            sources = [
-                await BackupSource.open(repository, runner.operation.target, runner.operation.node)
-                for runner, repository in zip(runners, repositories, strict=True)
-            ]
+            sources = [await _open_source(*pair) for pair in zip(runners, repositories, strict=True)]
             is_from_member = bool(runners[0].operation.tenant)
             follow_ups = {runner.operation.claim for runner in runners if runner.operation.is_follow_up}
             renewed = await renew_if_unchanged(sources) if runners[0].operation.holder else []
@@ -104,12 +103,16 @@ class GroupRunner:
         if schedule is None and not first.tenant:
             return
         backups = {}
-        async with self.runners[0].open_repository() as repository:
-            # A partner whose backup has just failed still needs the counterparts of its older backups.
-            for member in list_group(await self._read_operations(), first):
-                with suppress(Missing):
-                    backups[member.claim] = (await repository.catalog.read(member.repository)).backups
-        list_expired = partial(list_expired_backups, settings=schedule, is_copy=bool(first.holder))
+        # A partner whose backup has just failed still needs the counterparts of its older backups.
+        members = list_group(await self._read_operations(), first)
+        for holder, runner in {item.operation.holder: item for item in self.runners}.items():
+            async with runner.open_repository() as repository:
+                for member in (item for item in members if item.holder == holder):
+                    with suppress(Missing):
+                        backups[member.claim] = (await repository.catalog.read(member.repository)).backups
+        list_expired = partial(list_expired_backups, settings=schedule)
+        if schedule and first.holder:
+            list_expired = partial(list_expired_copies, count=schedule.retention)
         expired = list_expired_together(backups, list_expired)
         for runner in self.runners:
             if ids := {backup.id for backup in expired.get(runner.operation.claim, ())}:
@@ -125,6 +128,24 @@ class GroupRunner:
     async def _read_operations(self) -> Sequence[VolumeOperation]:
         cluster = self.access.state.cluster.name
         return await self.access.deps.store.read(lambda stored: stored.volume_operations.all(cluster))
+
+
+async def _open_source(runner: PhaseRunner, repository: ResticRepository) -> BackupSource:
+    """Prepare the backup of one volume, with the mark that its claim has now."""
+    operation = runner.operation
+    mark = await runner.access.read_mark(operation.target)
+    source = await BackupSource.open(repository, operation.target, operation.node)
+    details = {"mark": mark, "purpose": operation.purpose, "release": operation.release}
+
+    async def report_capture() -> None:
+        # A release changes the mark before the data. A retry after that would copy the result of the migration.
+        if await runner.access.read_mark(operation.target) != operation.target.mark:
+            raise ClaimRefused(f"Release {operation.release} has continued before its copy was complete.")
+        if await repository.catalog.measure_room() >= (source.parent.disk_bytes if source.parent else 0):
+            runner.report_capture()  # Otherwise, the upload may not fit, so the release waits for it.
+
+    on_capture = report_capture if operation.blocks_release else None
+    return replace(source, pod_group=operation.pod_group, details=details, on_capture=on_capture)
 
 
 async def _record_restore(runner: PhaseRunner) -> None:

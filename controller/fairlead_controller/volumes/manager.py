@@ -26,6 +26,7 @@ from fairlead_controller.backups.storages import FleetBucket
 from fairlead_controller.concurrency.background import BackgroundTasks
 from fairlead_controller.fleet_state.activities import check_effects
 from fairlead_controller.model.backups.volumes import (
+    CONTROLLER,
     CopyHolder,
     VolumeAction,
     VolumeInventory,
@@ -38,7 +39,7 @@ from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations import volume_schedule
 from fairlead_controller.plan.operations import volumes as transitions
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
-from fairlead_controller.plan.operations.copy_expiry import may_have_only_copies
+from fairlead_controller.plan.operations.copy_expiry import UNUSED_SECONDS, may_have_only_copies
 from fairlead_controller.plan.operations.copy_schedule import list_due_copies
 from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.operations.restore.progress import is_running as is_restoring
@@ -358,6 +359,19 @@ class VolumeManager:
         if any(volume.node for volume in inventory.volumes):
             with suppress(FairleadError):
                 await self._start_due_copies(cluster.name)
+        await self._discard_expired(cluster.name, inventory.operations, now)
+
+    async def _discard_expired(self, cluster: str, operations: Sequence[VolumeOperation], now: float) -> None:
+        """Confirm the restores of projects after a week. A clock that jumps forward must not end that week."""
+        waiting = [item for item in operations if item.expires and item.phase is VolumePhase.AWAIT_CONFIRMATION]
+        if not waiting:
+            return
+        clock = await self._deps.store.read(lambda stored: stored.expiry_clock.get())
+        cutoff = clock.advance_to(now).time - UNUSED_SECONDS
+        expired = {item.id: item.claim for item in waiting if item.updated_at <= cutoff and not item.error}
+        for claim in set(expired.values()):
+            with suppress(FairleadError):  # A partner has confirmed it, or the next round tries again.
+                await self.confirm(cluster, claim, CONTROLLER, ids=expired)
 
     async def _start_due_copies(self, cluster: str) -> None:
         """Start the due copies. The claims are listed only if the last listing shows that one could start."""
@@ -449,9 +463,9 @@ class VolumeManager:
             )
             return planner.inventory
 
-        await CopyCleaner(self._deps, self._holders, self.lock_repository, self.get_inventory, list_current).run_round()
         for catalog in self._holders.list_available_catalogs():
             await self._cleaner.run_round(catalog, "", self._deps.clock.now())
+        await CopyCleaner(self._deps, self._holders, self.lock_repository, self.get_inventory, list_current).run_round()
 
 
 def _remove_operations(stored: Repositories, operations: Iterable[VolumeOperation]) -> None:

@@ -9,13 +9,12 @@ from fairlead_controller.model.backups.volumes import Volume, VolumeAction, Volu
 from fairlead_controller.plan.operations.restore.volumes import VolumeDirectory, build_found_volume, get_storage_root
 from fairlead_controller.plan.operations.volume_choice import (
     StoredBackup,
-    choose_latest_backup,
     describe_shrink,
     describe_unused_volume,
     format_restore_command,
 )
-from fairlead_controller.plan.operations.volume_groups import find_partner_backups, prefer_complete
 from fairlead_controller.plan.operations.volume_locations import Location, Newest, find_current, locate_newest
+from fairlead_controller.plan.operations.volume_recovery import choose_recovery
 from fairlead_controller.volumes.disks import DiskListing
 from fairlead_controller.volumes.requests import Group, VolumePlanner
 from fairlead_wire.errors import FairleadError, Missing, Refused
@@ -210,18 +209,14 @@ class _Recovery:
                 )
 
     def _choose_backups(self, volumes: Sequence[Volume]) -> dict[str, StoredBackup]:
-        """Return a backup for each claim. The largest volume chooses the instant, because a log often shrinks."""
         chosen: dict[str, StoredBackup] = {}
-        for volume in sorted(volumes, key=self._find_largest_size, reverse=True):
-            if volume.claim in chosen:
-                continue
-            try:
-                chosen[volume.claim] = self._choose_backup(volume)
-            except Missing as error:  # a claim without backups, such as a cache, does not hold up its partners
-                self.skipped[volume.claim] = error if self._list_backups(volume) else self._build_loss_error(volume)
-                continue
-            chosen = find_partner_backups(self.planner.inventory, chosen[volume.claim][1]) | chosen
-        return {volume.claim: chosen[volume.claim] for volume in volumes if volume.claim in chosen}
+        for volume in volumes:
+            command = format_restore_command(self.planner.access.state.cluster.name, volume.claim)
+            if found := choose_recovery(self.planner.inventory, volume, "" if self.accepts_shrunk else command):
+                chosen[volume.claim] = found
+            else:  # A claim without backups, such as a cache, does not block its partners.
+                self.skipped[volume.claim] = self._build_loss_error(volume)
+        return chosen
 
     def _build_loss_error(self, volume: Volume) -> Missing:
         access = self.planner.access
@@ -240,15 +235,3 @@ class _Recovery:
             next_step,
             reason=Reason.VOLUME_BACKUP_NOT_FOUND,
         )
-
-    def _find_largest_size(self, volume: Volume) -> int:
-        return max((backup.size for _, backup in self._list_backups(volume)), default=0)
-
-    def _choose_backup(self, volume: Volume) -> StoredBackup:
-        backups = prefer_complete(self.planner.inventory, self._list_backups(volume))
-        generation = max((backup.generation for _, backup in self._list_backups(volume)), default=0)
-        for record, backup in sorted(backups, key=lambda pair: -pair[1].restored_generation):
-            if backup.restored_generation > generation and not backup.is_damaged:
-                return record, backup  # a user has rejected the later backups
-        command = format_restore_command(self.planner.access.state.cluster.name, volume.claim)
-        return choose_latest_backup(backups, volume.claim, command, self.accepts_shrunk)

@@ -32,6 +32,7 @@ from fairlead_controller.volumes.repository import DISCARD_TIMEOUT_SECONDS, Rest
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
+from fairlead_wire.protocol.projects import MARK_ANNOTATION, RESTORED_ANNOTATION, CopyPurpose
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
@@ -61,6 +62,7 @@ class PhaseRunner:
     """Whether the phase has been retried for so long that it skips optional cleanup."""
     partners: tuple[str, ...] = ()
     """The other claims of the operation's group."""
+    report_capture: Callable[[], None] = lambda: None
 
     async def run(self) -> VolumeOperation:
         """Run the phase, and return the operation with its results. Raises `FairleadError`."""
@@ -196,6 +198,8 @@ class PhaseRunner:
                 group=operation.group,
                 partners=self.partners,
                 generation=operation.generation,
+                mark=operation.source.mark,
+                purpose=CopyPurpose.AFTER_CHANGE,
             )
             await repository.delete_snapshot(operation.backup.id)
             restore = partial(repository.restore, operation.node, operation.target, operation.incoming_copy, backup)
@@ -259,6 +263,9 @@ class PhaseRunner:
         ):
             raise _build_lost_copy_error(node)
         await self._point_claim_to(operation.target)  # a restore of etcd can have reverted the binding
+        if operation.target.project and operation.action in (VolumeAction.RESTORE, VolumeAction.UNDO):
+            marks = {MARK_ANNOTATION: operation.mark, RESTORED_ANNOTATION: operation.id}
+            await self.access.request("PATCH", get_claim_path(operation.claim), {"metadata": {"annotations": marks}})
         if operation.starts_empty:
             patch = {"metadata": {"annotations": {RESET_ANNOTATION: operation.id}}}
             await self.access.request("PATCH", f"{VOLUMES_PATH}/{operation.target.name}", patch)

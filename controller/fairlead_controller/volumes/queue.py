@@ -34,6 +34,9 @@ class _Limit:
 
 
 def _list_limits(operation: VolumeOperation) -> list[_Limit]:
+    if operation.blocks_release and operation.phase is VolumePhase.BACK_UP:
+        # A release must not wait for the hourly copies of other projects.
+        return [_Limit(f"releases of {operation.tenant or operation.target.namespace}", 1, allows_overtaking=False)]
     limits = _list_shared_limits(operation)
     if operation.tenant and operation.action is VolumeAction.BACKUP:
         # However many backups a tenant's members request, only one at a time uses or waits for the shared slots.

@@ -250,7 +250,7 @@ class ResticRepository:
     async def record_backup(self, volume: Volume, backup: VolumeBackup) -> VolumeBackup:
         """Turn a final snapshot into a backup."""
         self.keep_snapshot(backup.id)
-        backup = replace(backup, namespace_uid=volume.namespace_uid)
+        backup = replace(backup, namespace_uid=volume.namespace_uid, uploaded_bytes=self._uploads.uploaded_bytes)
         record = self._uploads.add_uploads(await self.catalog.read(self.path))
         await self.catalog.write(replace(record, volume=volume, backups=(backup, *record.backups), unused_since=0.0))
         return backup

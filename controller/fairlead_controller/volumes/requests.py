@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -18,7 +19,12 @@ from fairlead_controller.model.backups.volumes import (
     VolumeRepository,
 )
 from fairlead_controller.plan.operations import volume_groups
-from fairlead_controller.plan.operations.copy_placement import choose_holder, reserve_room, wants_copies
+from fairlead_controller.plan.operations.copy_placement import (
+    choose_holder,
+    choose_urgent_holder,
+    reserve_room,
+    wants_copies,
+)
 from fairlead_controller.plan.operations.volume_choice import (
     StoredBackup,
     choose_backup,
@@ -38,6 +44,7 @@ from fairlead_controller.volumes.placement import VolumePlacer
 from fairlead_controller.volumes.tenant_errors import ClaimRefused
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.kubernetes.object_fields import get_field
+from fairlead_wire.protocol.projects import CopyPurpose
 from fairlead_wire.reasons import Reason
 
 Group = list[VolumeOperation]
@@ -103,26 +110,39 @@ class VolumePlanner:
         groups = await self._list_backup_groups(claims, lambda other: other.claim in claims or not other.is_excluded)
         return [_form_group([self._plan_backup(member) for member in group]) for group in groups]
 
-    async def plan_copies(self, claims: Sequence[str]) -> tuple[list[Group], dict[str, FairleadError]]:
-        """Return the operations that copy local volumes to other nodes, and why each other claim is skipped."""
+    async def plan_copies(
+        self, claims: Sequence[str], purpose: CopyPurpose = CopyPurpose.MANUAL
+    ) -> tuple[list[Group], dict[str, FairleadError]]:
+        """Return the operations that copy local volumes, and why each other claim is skipped.
+
+        The requested volumes of one project form one group, so they are copied at the same instant.
+        """
 
         def is_included(other: Volume) -> bool:
             return bool(other.node) and (other.claim in claims or wants_copies(self.access.state.cluster, other))
 
         shared = Refused("A shared volume gets no copies, because it does not depend on one node.")
         skipped: dict[str, FairleadError] = {claim: shared for claim in claims if not self.require_volume(claim).node}
-        groups = []
+        is_urgent = purpose in (CopyPurpose.BEFORE_RELEASE, CopyPurpose.BEFORE_REPLACEMENT)
+        groups = defaultdict[str, Group](list)
         inventory = self.full_inventory
-        for group in await self._list_backup_groups([name for name in claims if name not in skipped], is_included):
+        for volumes in await self._list_backup_groups([name for name in claims if name not in skipped], is_included):
+            first = volumes[0]
             try:
-                self.access.require_node(group[0].node)
-                self._check_in_place(group)
-                holder = choose_holder(inventory, group)
-                inventory = reserve_room(inventory, holder, group)
-                groups.append(_form_group([self._plan_backup(member, holder) for member in group]))
+                self.access.require_node(first.node)
+                self._check_in_place(volumes)
+                holder = (choose_urgent_holder if is_urgent else choose_holder)(inventory, volumes)
             except FairleadError as error:
-                skipped |= {member.claim: error for member in group}
-        return groups, skipped
+                skipped |= {member.claim: error for member in volumes}
+                continue
+            inventory = reserve_room(inventory, holder, volumes)
+            copies = [
+                replace(self._plan_backup(item, holder), purpose=purpose, pod_group=first.claim) for item in volumes
+            ]
+            # A volume whose scheduled copies fail must not take those of the project's other volumes with it.
+            is_failing = purpose is CopyPurpose.SCHEDULED and any(item.failures for item in copies)
+            groups[first.claim if is_failing else first.project or first.claim] += copies
+        return [_form_group(group) for group in groups.values()], skipped
 
     def _check_in_place(self, volumes: Sequence[Volume]) -> None:
         """Raise `Refused` if a copy of outdated contents could replace the copies of newer ones."""
@@ -175,6 +195,20 @@ class VolumePlanner:
             chosen |= {name: pair for name, pair in partners if not await self._have_separate_pods(claim, name)}
         return await self.join(await self.plan_downloads(chosen, node))
 
+    async def plan_project_restore(self, backup_ids: Mapping[str, str]) -> Group:
+        """Return one group that restores a backup into each of these claims. Each volume stays on its node."""
+        by_node = defaultdict[str, dict[str, StoredBackup]](dict)
+        for claim, backup_id in sorted(backup_ids.items()):
+            command = format_restore_command(self.access.state.cluster.name, claim)
+            record, backup = choose_backup(self.inventory.list_backups(claim), claim, command, backup_id)
+            # A deleted claim returns to the node of the claims that shared its pod.
+            volumes = (self.inventory.find_volume(name) for name in (claim, *backup.partners))
+            by_node[next(filter(None, volumes), record.volume).node][claim] = record, backup
+        operations = []
+        for node, backups in by_node.items():
+            operations += await self.plan_downloads(backups, node if node in self.access.members else "")
+        return await self.join([replace(item, expires=True) for item in operations])
+
     async def _have_separate_pods(self, claim: str, partner: str) -> bool:
         """Return whether a partner belongs to another application. A Job may have mounted both during the backup."""
         if (volume := self.inventory.find_volume(partner)) is None:
@@ -201,7 +235,12 @@ class VolumePlanner:
         elif all_sizes:
             node = await self.placer.choose_node(all_sizes)
         downloads = [
-            replace(await self._plan_switch(VolumeAction.RESTORE, volume, node), repository=record.path, backup=backup)
+            replace(
+                await self._plan_switch(VolumeAction.RESTORE, volume, node),
+                repository=record.path,
+                backup=backup,
+                mark=backup.mark,
+            )
             for volume, (record, backup) in zip(sizes, backups.values(), strict=True)
         ]
         return [*downloads, *[await self._plan_switch(VolumeAction.RESTORE, volume, node) for volume in empty]]
@@ -288,6 +327,9 @@ class VolumePlanner:
         action = VolumeAction.UNDO if copy.name else VolumeAction.REBIND
         operation = replace(await self._plan_switch(action, volume, node), undoes=copy.operation_id)
         undone = next((item for item in self.inventory.operations if item.id == copy.operation_id), operation)
+        # A survey's `source` describes the directory in use, and not the one that the survey has found.
+        if undone.source and undone.id == copy.operation_id and undone.action is not VolumeAction.RECOVERY:
+            operation = replace(operation, mark=undone.source.mark, expires=undone.expires)
         return replace(operation, repository=undone.repository) if undone.holder else operation
 
     async def join(self, operations: Sequence[VolumeOperation]) -> Group:

@@ -15,15 +15,21 @@ from fairlead_controller.plan.operations.volumes import HISTORY_SECONDS
 from fairlead_controller.volumes.tenant_errors import ClaimRefused
 from fairlead_wire.display.formatting import format_size
 from fairlead_wire.kubernetes.quantities import parse_quantity
+from fairlead_wire.protocol.projects import CopyPurpose
 from fairlead_wire.reasons import Reason
 
 MAX_HOURLY_REQUESTS = 10
 """The limit for the backups of each claim, and for the restores and undos of each tenant."""
+MAX_HOURLY_COPIES = 60
+MAX_RUNNING_COPIES = 4
+"""The limits for each claim. A release requests two copies, and the next release does not wait for their upload."""
 MAX_UNCONFIRMED_RESTORES = 3
 """Each unconfirmed restore keeps a copy of its volumes, which no ResourceQuota counts."""
 BACKUP_QUOTA_FACTOR = 10
 """The total size of the members' backups, as a multiple of the tenant's storage quota."""
 MIN_BACKUP_BYTES = 1024**2
+RELEASE_PURPOSES = (CopyPurpose.BEFORE_RELEASE, CopyPurpose.AFTER_CHANGE)
+"""Only their retention limits these copies, because a full quota would block every release."""
 PAUSE_SECONDS = 900.0
 """After an admin cancels a member's operation, the admin has this time to start the change that it blocked."""
 
@@ -41,7 +47,13 @@ def check_request_allowed(group: Sequence[VolumeOperation], existing: Iterable[V
     if first.action is VolumeAction.BACKUP:
         for operation in group:
             backups = [item for item in own if item.action is VolumeAction.BACKUP and item.claim == operation.claim]
-            _check_rate(backups, f"backups of volume {operation.claim}", now)
+            same_kind = [item for item in backups if item.noun == operation.noun]
+            if operation.holder:
+                _check_rate(
+                    same_kind, f"copies of volume {operation.claim}", now, MAX_RUNNING_COPIES, MAX_HOURLY_COPIES
+                )
+            else:
+                _check_rate(same_kind, f"backups of volume {operation.claim}", now)
         return
     changes = [item for item in own if item.action is not VolumeAction.BACKUP]
     _check_rate(changes, "restores and undos", now)
@@ -67,7 +79,8 @@ def check_backups_cancelable(backups: Iterable[VolumeOperation]) -> None:
 
 def check_backup_quota(inventory: VolumeInventory, storage: str) -> None:
     """Raise `Refused` if the members' backups in a tenant's inventory have reached the limit for its storage quota."""
-    backups = (backup for record in inventory.repositories for backup in record.backups if backup.is_from_member)
+    stored = (backup for record in inventory.repositories for backup in record.backups)
+    backups = (item for item in stored if item.is_from_member and item.purpose not in RELEASE_PURPOSES)
     used_bytes = sum(max(_get_data_bytes(backup), MIN_BACKUP_BYTES) for backup in backups)
     if used_bytes >= BACKUP_QUOTA_FACTOR * parse_quantity(storage):
         raise ClaimRefused(
@@ -89,19 +102,25 @@ def check_backup_fits(restore: VolumeOperation, inventory: VolumeInventory) -> N
         )
 
 
-def _check_rate(operations: Sequence[VolumeOperation], subject: str, now: float) -> None:
-    for item in operations:
-        if item.is_running and item.phase is not VolumePhase.DISCARD:
-            raise ClaimRefused(
-                f"Your tenant's {subject} run one at a time, and one is in progress.",
-                "Run `fairlead volume ls --wait`, and try again.",
-                Reason.OPERATION_IN_PROGRESS,
-            )
+def _check_rate(
+    operations: Sequence[VolumeOperation],
+    subject: str,
+    now: float,
+    max_running: int = 1,
+    max_hourly: int = MAX_HOURLY_REQUESTS,
+) -> None:
+    running = (item for item in operations if item.is_running and item.phase is not VolumePhase.DISCARD)
+    if _count_requests(running) >= max_running:
+        raise ClaimRefused(
+            f"Your tenant has reached the limit of {max_running} running {subject}.",
+            "Run `fairlead volume ls --wait`, and try again.",
+            Reason.OPERATION_IN_PROGRESS,
+        )
     recent = [item for item in operations if 0 <= now - item.created_at < HISTORY_SECONDS]
-    if _count_requests(recent) >= MAX_HOURLY_REQUESTS:
+    if _count_requests(recent) >= max_hourly:
         minutes = (min(item.created_at for item in recent) + HISTORY_SECONDS - now) // 60 + 1
         raise ClaimRefused(
-            f"Your tenant has reached the limit of {MAX_HOURLY_REQUESTS} {subject} per hour.",
+            f"Your tenant has reached the limit of {max_hourly} {subject} per hour.",
             f"Try again in {minutes:.0f} min.",
         )
 

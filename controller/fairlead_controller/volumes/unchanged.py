@@ -13,6 +13,7 @@ from fairlead_controller.model.backups.volumes import VolumeBackup
 from fairlead_controller.volumes.backup_source import BackupSource
 from fairlead_controller.volumes.repository import MAX_COMMAND_SECONDS
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.projects import CopyPurpose
 from fairlead_wire.reasons import Reason
 
 
@@ -34,17 +35,29 @@ async def renew_if_unchanged(sources: Sequence[BackupSource]) -> list[VolumeBack
     parents = [source.parent for source in sources if source.parent and _is_current(source, source.parent, sources)]
     if len(parents) < len(sources) or len({parent.group for parent in parents}) > 1:
         return []
-    renewed = [replace(parent, created_at=started_at, seconds=0.0, frozen_seconds=0.0) for parent in parents]
+    renewed = [
+        replace(
+            parent,
+            created_at=started_at,
+            unchanged_since=parent.unchanged_since or parent.created_at,
+            seconds=0.0,
+            frozen_seconds=0.0,
+        )
+        for parent in parents
+    ]
     for source, backup in zip(sources, renewed, strict=True):
         await source.repository.renew_backup(source.volume, backup)
     return renewed
 
 
 def _is_current(source: BackupSource, parent: VolumeBackup, group: Sequence[BackupSource]) -> bool:
-    partners = {other.volume.claim for other in group if other is not source}
-    is_same = (parent.signature, parent.generation, {*parent.partners}) == (
+    """Return whether a copy can stand for a new one. A requested copy keeps its time, which users look for."""
+    has_same_files = bool(parent.signature) and (parent.signature, parent.generation) == (
         source.signature,
         source.generation,
-        partners,
     )
-    return is_same and bool(parent.signature) and bool(parent.verified_at)
+    has_same_context = {*parent.partners} == {*source.list_partners(group)} and parent.mark == source.details.get(
+        "mark", ""
+    )
+    is_scheduled = parent.purpose is source.details.get("purpose") is CopyPurpose.SCHEDULED
+    return has_same_files and has_same_context and is_scheduled and bool(parent.verified_at)

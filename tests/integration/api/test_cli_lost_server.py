@@ -370,16 +370,12 @@ def test_snapshot_restore_is_suggested_if_no_api_server_responds(world, restore,
     assert "backup snapshot restore" in restore("--dry-run", "--host", "lab-1").out
 
 
-def test_damaged_backups_and_those_of_an_earlier_volume_are_not_previewed():
+def test_preview_names_the_copy_that_the_controller_has_chosen():
     listing = volumes_pb2.ListVolumesResponse(unsupported_volumes=[{"claim": "a/csi", "node": "web-1"}])
-    volume = listing.volumes.add(claim="a/db", node="web-1")
-    for seconds, fields in ((1, {}), (2, {}), (3, {"damaged": True}), (4, {"earlier_volume": True})):
-        volume.backups.add(create_time={"seconds": seconds}, **fields)
+    listing.volumes.add(
+        claim="a/db", node="web-1", recovery={"create_time": {"seconds": 2}}, copies=[{"create_time": {"seconds": 5}}]
+    )
     assert loss.find_copies(listing, "web-1") == {"a/db": 2, "a/csi": loss.NO_COPY}
-    volume.copies.add(create_time={"seconds": 6}, node="web-1")
-    volume.copies.add(create_time={"seconds": 5}, node="web-2")
-    assert loss.find_copies(listing, "web-1")["a/db"] == 5
-    assert loss.find_copies(listing, "web-1", [copy.node for copy in volume.copies])["a/db"] == 2
 
 
 @pytest.mark.parametrize(

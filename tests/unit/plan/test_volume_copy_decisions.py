@@ -8,14 +8,15 @@ import pytest
 from fairlead_controller.model.backups import volumes as model
 from fairlead_controller.model.backups.volume_coverage import NoBackupReason, UnsupportedVolume
 from fairlead_controller.model.edition import Edition
-from fairlead_controller.plan.operations.copy_expiry import CopyUse, judge_repository, list_surplus_copies
+from fairlead_controller.plan.operations.copy_expiry import CopyUse, judge_repository
 from fairlead_controller.plan.operations.copy_placement import (
     choose_holder,
+    choose_urgent_holder,
     get_copy_schedule,
     reserve_room,
     wants_copies,
 )
-from fairlead_controller.plan.operations.volume_retention import list_expired_backups
+from fairlead_controller.plan.operations.copy_space import list_surplus_copies
 from fairlead_controller.plan.status.volume_copy_health import assess_copies
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.confirmation import choose_undone
@@ -51,7 +52,8 @@ def build_inventory(holders, *records):
         ((A, OFFLINE, C), "b", Reason.NODE_AWAY),
         ((A, replace(OFFLINE, was_listed=False), C), "a", Reason.NODE_AWAY),
         ((A, replace(B, room_bytes=SIZE - 1)), "a", Reason.DISK_FULL),
-        ((A,), "a", Reason.STORAGE_FAILED),
+        ((A,), "a", "a"),
+        ((A, replace(OFFLINE, is_lost=True)), "a", Reason.STORAGE_FAILED),
     ],
 )
 def test_holder(holders, current, expected):
@@ -73,8 +75,27 @@ def test_holder(holders, current, expected):
 )
 def test_only_an_intact_copy_of_similar_size_replaces_another(holder, newer, expected):
     old = build_record("c", created_at=1)
-    inventory = build_inventory((A, holder, C), old, build_record("b", **newer))
+    inventory = build_inventory((A, holder, replace(C, room_bytes=0)), old, build_record("b", **newer))
     assert judge_repository(CLUSTER, inventory, old, 10**6) is expected
+
+
+def test_replaced_repository_keeps_its_history_while_its_node_has_room():
+    old = build_record("c", created_at=1)
+    assert judge_repository(CLUSTER, build_inventory((A, B, C), old, build_record("b")), old, NOW) is CopyUse.UNUSED
+
+
+@pytest.mark.parametrize(
+    ("holders", "expected"),
+    [
+        ((A, B, C), "b"),
+        ((A, OFFLINE, C), "c"),
+        ((A, replace(B, room_bytes=0), replace(C, room_bytes=SIZE)), "c"),
+        ((A, OFFLINE), "a"),
+        ((A, replace(B, room_bytes=0)), "a"),
+    ],
+)
+def test_copy_before_a_release_uses_any_node_with_room(holders, expected):
+    assert choose_urgent_holder(build_inventory(holders, build_record("b")), [VOLUME]) == expected
 
 
 def test_copies_of_a_claim_without_its_persistent_volume_are_needed():
@@ -139,7 +160,7 @@ def test_copies_without_a_claim_expire_only_if_the_data_was_deleted(cluster, hol
 @pytest.mark.parametrize(("room", "surplus"), [(SIZE, []), (SIZE - 1, ["0"])])
 def test_holder_without_room_for_the_next_copy_keeps_only_the_newest(room, surplus):
     record = replace(build_record("b"), backups=(replace(COPY, id="2", verified_at=0), COPY, replace(COPY, id="0")))
-    found = list_surplus_copies(build_inventory((A, B), record), replace(B, room_bytes=room))
+    found = list_surplus_copies(CLUSTER, build_inventory((A, B), record), replace(B, room_bytes=room))
     assert [backup.id for backups in found.values() for backup in backups] == surplus
 
 
@@ -155,17 +176,7 @@ def test_full_holder_keeps_the_partner_of_a_suspect_repositorys_good_copy():
         "volumes/lab/b+2", replace(VOLUME, claim="default/log"), (unverified, good), 0, True
     )
     record = replace(build_record("b"), backups=(replace(COPY, id="3", group="new"), good))
-    assert list_surplus_copies(build_inventory((A, B), record, suspect), replace(B, room_bytes=0)) == {}
-
-
-def test_copy_before_a_shrink_stays_for_a_week_without_daily_copies():
-    larger = replace(COPY, created_at=COPY.created_at - 30 * 86_400)
-    copies = [larger]
-    for hour in range(8 * 24):
-        copies.insert(0, replace(COPY, id=f"small-{hour}", created_at=COPY.created_at + 3600 * hour, size=SIZE // 3))
-        expired = list_expired_backups(copies, get_copy_schedule(CLUSTER), is_copy=True)
-        copies = [item for item in copies if item not in expired]
-        assert (len(copies) <= 4, larger in copies) == (True, hour < 7 * 24)
+    assert list_surplus_copies(CLUSTER, build_inventory((A, B), record, suspect), replace(B, room_bytes=0)) == {}
 
 
 @pytest.mark.parametrize(("is_member", "expected"), [(False, "recovery"), (True, "copy")])

@@ -112,9 +112,7 @@ class Observer:
             time.sleep(RETRY_SECONDS)
         for warning in listing.warnings:
             print_err(f"Warning: {warning}")
-        nodes = self.list_nodes()
-        unreachable = [name for name, node in nodes.items() if node.state != nodes_pb2.NODE_STATE_REACHABLE]
-        return loss.find_copies(listing, self.options.lost, unreachable)
+        return loss.find_copies(listing, self.options.lost)
 
     def build_volume_request(self) -> volumes_pb2.RestoreMissingVolumesRequest:
         """Return the request for the missing volumes. A copy that has shrunk is used, with a warning."""

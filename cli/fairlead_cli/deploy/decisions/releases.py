@@ -7,10 +7,11 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from fairlead_cli.deploy.translation.inputs import Document, Image, Inputs, Target
-from fairlead_cli.deploy.translation.objects import MANAGER, MANAGER_LABEL, get_label, get_name, to_object_name
+from fairlead_cli.deploy.translation.objects import get_label, get_name, to_object_name
 from fairlead_cli.deploy.translation.services import ROLE_LABEL, Role
 from fairlead_cli.deploy.translation.translate import Stages
 from fairlead_cli.deploy.translation.writers import list_written_claims
+from fairlead_wire.protocol.projects import MANAGER, MANAGER_LABEL
 
 CLAIM = "PersistentVolumeClaim"
 WORKLOAD_KINDS = ("Deployment", "Job", "CronJob")

@@ -10,9 +10,8 @@ from collections.abc import Mapping
 
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_wire.kubernetes.object_fields import get_field
+from fairlead_wire.protocol.projects import MANAGER, MANAGER_LABEL
 
-MANAGER = "fairlead-deploy"
-MANAGER_LABEL = "app.kubernetes.io/managed-by"
 MANAGED = f"{MANAGER_LABEL}={MANAGER}"
 """The label selector for the objects that `fairlead deploy` may change."""
 SERVICE_LABEL = "fairlead.dev/service"

@@ -39,7 +39,7 @@ from fairlead_controller.api.views.volume_messages import (
 from fairlead_controller.api.views.volume_usage import add_usage
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeInventory, VolumeOperation
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.plan.operations.copy_placement import get_copy_schedule, wants_copies
+from fairlead_controller.plan.operations.copy_placement import get_copy_schedule, has_disabled_copies, wants_copies
 from fairlead_controller.plan.operations.volume_groups import find_partner_operation, list_group
 from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
 from fairlead_controller.volumes.catalog import RECORD_NAME, derive_password
@@ -50,9 +50,10 @@ from fairlead_controller.volumes.missing import describe_shrunk_volumes, describ
 from fairlead_controller.volumes.requests import Group, VolumePlanner
 from fairlead_controller.volumes.risks import list_warnings
 from fairlead_controller.volumes.tenant_errors import ClaimRefused, rewrite_error
-from fairlead_controller.volumes.tenant_limits import check_backup_fits, check_backup_quota
+from fairlead_controller.volumes.tenant_limits import RELEASE_PURPOSES, check_backup_fits, check_backup_quota
 from fairlead_controller.volumes.tenant_scope import TenantVolumes
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
+from fairlead_wire.protocol.projects import CopyPurpose
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.cancellation import run_shielded
 
@@ -122,13 +123,18 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
         """Start backups of the named volumes, or of all that are not excluded."""
         cluster, claims = _parse_cluster(request.cluster), sorted({_parse_claim(claim) for claim in request.claims})
         _check_backup_request(request)
+        purpose = _parse_purpose(request.purpose)
         async with self._open_tenant(cluster) as tenant:
             planner = await self._open_planner(cluster, tenant, needs_bucket=not request.copy)
             if not request.copy:
                 await self._manager.require_catalog()
-            groups, skipped = await _plan_backups(planner, claims, request.copy)
+            skipped: dict[str, FairleadError] = {}
+            if request.project:
+                groups = await _plan_project_copy(planner, request, purpose)
+            else:
+                groups, skipped = await _plan_backups(planner, claims, request.copy)
             claims = claims or [item.claim for group in groups for item in group]
-            if tenant and groups:
+            if tenant and groups and purpose not in RELEASE_PURPOSES:
                 quota = planner.access.state.cluster.spec.spec.tenants[tenant.name]
                 check_backup_quota(planner.inventory, quota.storage)
             change = await self._start(request, planner, groups, skipped, tenant)
@@ -143,7 +149,9 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
     async def RestoreVolume(
         self, request: volumes_pb2.RestoreVolumeRequest, context: Any
     ) -> volumes_pb2.RestoreVolumeResponse:
-        """Start restoring a backup into its own claim or another one."""
+        """Start restoring a backup into its own claim or another one, or the backups of a project."""
+        if request.backup_ids:
+            return volumes_pb2.RestoreVolumeResponse(change=await self._restore_project(request))
         claim, into = _parse_claim(request.claim), _parse_claim(request.target_claim or request.claim)
         cluster = _parse_cluster(request.cluster)
         if request.target_node and get_caller().tenant:
@@ -166,6 +174,19 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
                 for operation in group:
                     check_backup_fits(operation, inventory)
             return volumes_pb2.RestoreVolumeResponse(change=await self._start(request, planner, [group], {}, tenant))
+
+    async def _restore_project(self, request: volumes_pb2.RestoreVolumeRequest) -> volumes_pb2.VolumeChange:
+        backup_ids = {_parse_claim(claim): backup_id for claim, backup_id in request.backup_ids.items()}
+        has_options = any((request.claim, request.backup_id, request.target_claim, request.target_node))
+        if has_options or len({claim.partition("/")[0] for claim in backup_ids}) > 1:
+            raise Invalid("`backup_ids` must be in one namespace, and excludes the other selections.", _LIST_HINT)
+        cluster = _parse_cluster(request.cluster)
+        async with self._open_tenant(cluster) as tenant:
+            planner = await self._open_planner(cluster, tenant, needs_bucket=False)
+            group = await planner.plan_project_restore(backup_ids)
+            for operation in group if tenant else ():
+                check_backup_fits(operation, planner.inventory)
+            return await self._start(request, planner, [group], {}, tenant)
 
     async def RestoreMissingVolumes(
         self, request: volumes_pb2.RestoreMissingVolumesRequest, context: Any
@@ -457,12 +478,36 @@ def _parse_claim(text: str) -> str:
 
 
 def _check_backup_request(request: volumes_pb2.BackUpVolumesRequest) -> None:
-    if bool(request.claims) == request.all_volumes:
+    if [bool(request.claims), request.all_volumes, bool(request.project)].count(True) != 1:
         raise Invalid("Specify either the claims to back up or --all.", _LIST_HINT)
-    if request.copy and get_caller().tenant:
+    if (request.project and not request.copy) or ((request.purpose or request.release) and not request.project):
+        raise Invalid("`project` requires `copy`, and `purpose` and `release` require `project`.", _LIST_HINT)
+    if request.copy and not request.project and get_caller().tenant:
         raise Denied(
-            "Permission denied: a tenant's member cannot start a copy.", "Omit --copy.", reason=Reason.ROLE_TOO_LOW
+            "Permission denied: a tenant's member can copy only a whole project.",
+            "Run `fairlead app backup`, or omit --copy.",
+            reason=Reason.ROLE_TOO_LOW,
         )
+
+
+def _parse_purpose(text: str) -> CopyPurpose:
+    allowed = [item for item in CopyPurpose if item is not CopyPurpose.SCHEDULED]
+    if text and text not in allowed:
+        raise Invalid(f"Invalid purpose {text[:40]!r}.", f"Use one of {', '.join(allowed)}.")
+    return CopyPurpose(text or CopyPurpose.MANUAL)
+
+
+async def _plan_project_copy(
+    planner: VolumePlanner, request: volumes_pb2.BackUpVolumesRequest, purpose: CopyPurpose
+) -> list[Group]:
+    """Return the copies of all of a project's volumes that get any. Raises `FairleadError` if one cannot be copied."""
+    cluster = planner.access.state.cluster
+    volumes = (item for item in planner.inventory.volumes if item.project == request.project)
+    wanted = [item.claim for item in volumes if wants_copies(cluster, item) and not has_disabled_copies(cluster)]
+    groups, refusals = await planner.plan_copies(wanted, purpose)
+    for error in refusals.values():
+        raise error
+    return [[replace(item, release=request.release) for item in group] for group in groups]
 
 
 async def _plan_backups(

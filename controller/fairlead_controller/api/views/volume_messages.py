@@ -16,6 +16,7 @@ from fairlead_controller.model.backups.volumes import (
     VolumeOperation,
     get_holder,
 )
+from fairlead_controller.plan.operations.volume_recovery import choose_recovery, select_surviving
 from fairlead_controller.volumes.attempts import Attempt
 from fairlead_controller.volumes.tenant_errors import ASK_ADMIN
 from fairlead_wire.protocol.volumes import get_copy_path
@@ -89,9 +90,13 @@ class VolumeMessages:
         )
         for repository, backup in backups[:1]:
             message.capacity, message.size_bytes = repository.volume.capacity, backup.size
+            message.project = repository.volume.project
         if volume:
             message.node, message.shared = volume.node, not volume.node
             message.capacity, message.excluded = volume.capacity, volume.is_excluded
+            message.project = volume.project
+            if recovery := choose_recovery(select_surviving(inventory, [volume.node]), volume):
+                message.recovery.CopyFrom(self._build_backup(recovery[1], recovery[0].path))
             if reason := NoBackupReason.EXCLUDED if volume.is_excluded else schedule_gap:
                 message.not_backed_up.CopyFrom(_build_reason(reason))
         current_name = inventory.find_volume_name(claim)
@@ -124,6 +129,8 @@ class VolumeMessages:
             create_time=to_timestamp(operation.created_at),
             keeps_previous=previous is not None,
             uses_copy=bool(operation.holder),
+            captured=attempt.is_captured or (operation.action is VolumeAction.BACKUP and operation.backup is not None),
+            data_mark=operation.mark,
         )
         if self.is_for_member:
             _hide_details(message, operation)
@@ -145,6 +152,10 @@ class VolumeMessages:
             repository=format_repository_url(bucket, path) if bucket else "",
             is_copy=bool(holder),
             node="" if self.is_for_member else holder,
+            instant=backup.group,
+            purpose=backup.purpose if holder else "",
+            release=backup.release,
+            unchanged_since_time=to_timestamp(backup.unchanged_since),
         )
 
 

@@ -37,10 +37,11 @@ async def load_volume_status(deps: ApiDependencies, cluster: Cluster) -> VolumeS
         return status
 
     def read_revision(stored: Repositories) -> Revision | None:
-        expects_copies = len(stored.nodes.all()) > 1 and not is_drill(stored)
-        return stored.clusters.get_revision(cluster.name, cluster.revision) if expects_copies else None
+        return None if is_drill(stored) else stored.clusters.get_revision(cluster.name, cluster.revision)
 
     if (revision := await deps.store.read(read_revision)) is None:
         return status
-    copies = assess_copies(cluster, inventory, max(led_since, await deps.copy_schedules.read_enabled_at(revision)), now)
+    is_single_server = await deps.store.read(lambda stored: len(stored.nodes.all()) == 1)
+    copied_since = max(led_since, await deps.copy_schedules.read_enabled_at(revision))
+    copies = assess_copies(cluster, inventory, copied_since, now, is_single_server)
     return replace(status, copies=await run_sized(len(inventory.volumes), tuple, copies))

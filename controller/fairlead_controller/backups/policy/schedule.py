@@ -139,12 +139,13 @@ def _describe_copy_change(previous: Cluster, candidate: Cluster) -> str:
     )
     if new is None:
         return ""
-    if old and (old.interval_seconds, old.retention) == (new.interval_seconds, new.retention):
+    is_extended = previous.edition < Edition.VERSION_0_7 <= candidate.edition
+    if old and (old.interval_seconds, old.retention) == (new.interval_seconds, new.retention) and not is_extended:
         return ""
     return (
-        f"Each local volume will be copied to another server {_describe_schedule(new)}. A copy of a changed volume "
-        f"briefly freezes the pods that write to it, for at most {new.max_freeze_seconds} s. The copies need up to "
-        f"{new.retention + 1} times the volume's size on that server, but never fill its disk. To opt out, set "
+        f"Each local volume will be copied to another server {_describe_schedule(new)}, and one for each day of the "
+        "last week. A single server keeps the copies itself. A copy of a changed volume briefly freezes the pods that "
+        f"write to it, for at most {new.max_freeze_seconds} s. The copies never fill a disk. To opt out, set "
         f"`spec.backups.volumeCopies: false`, or annotate a PVC with `{COPY_ANNOTATION}=false`."
     )
 

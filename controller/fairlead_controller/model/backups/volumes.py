@@ -9,13 +9,21 @@ from posixpath import split
 
 from fairlead_controller.model.backups.volume_coverage import UnsupportedVolume
 from fairlead_controller.model.volume_usage import VolumeDirectory
+from fairlead_wire.protocol.projects import (
+    MANAGER,
+    MANAGER_LABEL,
+    MARK_ANNOTATION,
+    RESTORED_ANNOTATION,
+    CopyPurpose,
+    DataMark,
+)
 from fairlead_wire.protocol.volumes import COPY_NAME_LENGTH
 
 PREVIOUS_PREFIX = "before-"
 STAGED_PREFIX = "staged-"
 EMPTY_FINGERPRINT = "0"
 HOLDER_SEPARATOR = "+"
-_CONTROLLER = "fairlead"
+CONTROLLER = "fairlead"
 
 
 def get_directory_id(root: str, name: str) -> str:
@@ -94,6 +102,20 @@ class Volume:
         """Whether the schedule skips the volume. An unknown value of the annotation does not exclude it."""
         return self.mode == "false"
 
+    @property
+    def project(self) -> str:
+        """The namespace, if `fairlead deploy` manages the claim."""
+        return self.namespace if (MANAGER_LABEL, MANAGER) in self.labels else ""
+
+    @property
+    def mark(self) -> str:
+        """The `DataMark` of the present contents. After a restore, any release can be running on them."""
+        annotations = dict(self.annotations)
+        if MARK_ANNOTATION not in annotations:
+            return ""
+        mark = DataMark.parse(annotations[MARK_ANNOTATION])
+        return str(replace(mark, release="") if RESTORED_ANNOTATION in annotations else mark)
+
 
 class BackupMethod(StrEnum):
     """How a backup was made consistent."""
@@ -136,6 +158,13 @@ class VolumeBackup:
     """Whether a member caused the backup without requesting it. It then replaces no manual backup either."""
     signature: str = ""
     """For a copy: a digest of the volume's inodes and timestamps from just before. See `volumes.unchanged`."""
+    unchanged_since: float = 0.0
+    """For a renewed copy: its first `created_at`."""
+    purpose: CopyPurpose = CopyPurpose.SCHEDULED
+    release: int = 0
+    """The number of the project's release that has requested the copy."""
+    mark: str = ""
+    uploaded_bytes: int = 0
 
 
 @dataclass(frozen=True)
@@ -298,6 +327,10 @@ class VolumeOperation:
     - `tenant_error`: the text of `error` for members, if one is known.
     - `pauses_tenant`: an admin has canceled this operation of a member.
     - `is_follow_up`: the schedule started this backup only because of a member's action.
+    - `purpose`, `release`: those of the new copy.
+    - `pod_group`: the same for the claims of one pod, in a group that has the claims of a whole project.
+    - `mark`: the `DataMark` of the incoming contents.
+    - `expires`: the previous contents are discarded after a week, without a confirmation.
     """
 
     id: str
@@ -317,7 +350,7 @@ class VolumeOperation:
     failed_phase: VolumePhase | None = None
     created_at: float = 0.0
     updated_at: float = 0.0
-    principal: str = _CONTROLLER
+    principal: str = CONTROLLER
     lineage: str = ""
     verified_backup_id: str = ""
     skips_damaged: bool = False
@@ -329,11 +362,21 @@ class VolumeOperation:
     tenant_error: str = ""
     pauses_tenant: bool = False
     is_follow_up: bool = False
+    purpose: CopyPurpose = CopyPurpose.SCHEDULED
+    release: int = 0
+    pod_group: str = ""
+    mark: str = ""
+    expires: bool = False
+
+    @property
+    def blocks_release(self) -> bool:
+        """Whether a release waits until this copy has captured the data."""
+        return self.purpose is CopyPurpose.BEFORE_RELEASE
 
     @property
     def is_from_admin(self) -> bool:
         """Whether a user who is not a tenant's member requested the operation."""
-        return not self.tenant and self.principal != _CONTROLLER
+        return not self.tenant and self.principal != CONTROLLER
 
     @property
     def starts_empty(self) -> bool:

@@ -1,29 +1,23 @@
-"""Decides when a whole repository of copies is deleted from its node. `volume_retention` expires single copies."""
+"""Decides when a whole repository of copies is deleted from its node. `copy_retention` expires single copies."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from enum import Enum, auto
-from functools import partial
 from math import inf
 
 from fairlead_controller.model.backups.volumes import (
-    CopyHolder,
     Volume,
-    VolumeBackup,
     VolumeInventory,
     VolumeRepository,
 )
 from fairlead_controller.model.backups.window import DAY_SECONDS
 from fairlead_controller.model.cluster_state import Cluster
-from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.copy_placement import find_current_repository, get_copy_schedule, wants_copies
-from fairlead_controller.plan.operations.volume_groups import is_complete, list_expired_together
-from fairlead_controller.plan.operations.volume_retention import is_much_smaller, list_expired_backups
+from fairlead_controller.plan.operations.volume_groups import is_complete
+from fairlead_controller.plan.operations.volume_retention import is_much_smaller
 
 UNUSED_SECONDS = 7 * DAY_SECONDS
 """The time in which a user can still undo the deletion of a claim, or another accident."""
-_NEWEST_ONLY = VolumeBackupSettings(retention=1)
 
 
 class CopyUse(Enum):
@@ -33,7 +27,7 @@ class CopyUse(Enum):
     UNUSED = auto()
     """It receives no more copies, and is deleted after `UNUSED_SECONDS`."""
     REPLACED = auto()
-    """Another repository has a newer, verified copy of the same volume."""
+    """Another repository has a newer, verified copy of the same volume, and this node needs the space."""
 
 
 def judge_repository(
@@ -49,25 +43,12 @@ def judge_repository(
         return CopyUse.NEEDED
     current = find_current_repository(inventory, [volume])
     if current and _is_superseded(inventory, record, current, now):
-        is_accident = any(is_much_smaller(current.backups[0], backup) for backup in record.backups)
-        return CopyUse.UNUSED if is_accident else CopyUse.REPLACED
+        # `copy_space` drops a repository's history, but never its last copy.
+        last, *older = record.backups or current.backups[:1]
+        is_short = any(item.name == record.holder and item.room_bytes < last.disk_bytes for item in inventory.holders)
+        is_needless = is_short and not older and not is_much_smaller(current.backups[0], last)
+        return CopyUse.REPLACED if is_needless else CopyUse.UNUSED
     return CopyUse.NEEDED if _needs_copies(cluster, inventory, volume) else CopyUse.UNUSED
-
-
-def list_surplus_copies(inventory: VolumeInventory, holder: CopyHolder) -> dict[str, list[VolumeBackup]]:
-    """Return, by repository, all but the newest good copies if their node has no room for the next one."""
-    stored = (item for item in inventory.repositories if item.holder == holder.name and item.backups)
-    records = sorted(stored, key=lambda item: item.backups[0].created_at)
-    current = {record.volume.claim: record for record in records if not record.is_suspect}
-    backups = {claim: record.backups for claim, record in current.items()}
-    expired = list_expired_together(backups, partial(list_expired_backups, settings=_NEWEST_ONLY, is_copy=True))
-    needed = _list_needed_groups(inventory, [item for item in records if item not in current.values()])
-    surplus = {}
-    for claim, record in current.items():
-        unneeded = [item for item in expired[claim] if item.group not in needed]
-        if unneeded and holder.room_bytes < record.backups[0].disk_bytes:
-            surplus[record.path] = unneeded
-    return surplus
 
 
 def list_only_copies(inventory: VolumeInventory, holder: str) -> list[str]:
@@ -95,12 +76,6 @@ def may_have_only_copies(inventory: VolumeInventory, holder: str) -> bool:
 def _is_lost(inventory: VolumeInventory, volume: Volume) -> bool:
     is_reachable = any(holder.name == volume.node and not holder.error for holder in inventory.holders)
     return volume.claim in inventory.misplaced or not is_reachable
-
-
-def _list_needed_groups(inventory: VolumeInventory, kept: Iterable[VolumeRepository]) -> set[str]:
-    """Return the instants of the copies that an operation uses, and of those in repositories that stay whole."""
-    in_use = {item.backup.group for item in inventory.operations if item.backup and not item.is_finished}
-    return in_use | {backup.group for record in kept for backup in record.backups}
 
 
 def _was_deleted(inventory: VolumeInventory, record: VolumeRepository) -> bool:

@@ -17,7 +17,7 @@ from fairlead_wire.reasons import Reason
 COPY_ANNOTATION = "fairlead.dev/copy"
 WEEKLY_VERIFY_PERCENT = 25
 SPACE_FACTOR = 3
-"""Two copies and the upload of the next one need up to this multiple of a volume's size."""
+"""A copy moves to another node only if that has room for this multiple of the volume's size."""
 
 
 def get_copy_schedule(cluster: Cluster) -> VolumeBackupSettings | None:
@@ -25,6 +25,12 @@ def get_copy_schedule(cluster: Cluster) -> VolumeBackupSettings | None:
     section = cluster.spec.spec.backups and cluster.spec.spec.backups.volume_copies
     settings = section or VolumeCopySettings(enabled=cluster.edition >= Edition.VERSION_0_6)
     return get_copy_settings(cluster) if settings.enabled and cluster.phase is ClusterPhase.ACTIVE else None
+
+
+def has_disabled_copies(cluster: Cluster) -> bool:
+    """Return whether the spec has `volumeCopies: false`, which also applies to the copies that releases request."""
+    section = cluster.spec.spec.backups and cluster.spec.spec.backups.volume_copies
+    return section is not None and not section.enabled
 
 
 def get_copy_settings(cluster: Cluster) -> VolumeBackupSettings:
@@ -35,7 +41,6 @@ def get_copy_settings(cluster: Cluster) -> VolumeBackupSettings:
         "retention": settings.retention,
         "window": None,
         "weekly_verify_percent": WEEKLY_VERIFY_PERCENT,
-        **dict.fromkeys(("keep_daily", "keep_weekly", "keep_monthly"), 0),
     }
     return get_volume_settings(cluster).model_copy(update=changes)
 
@@ -49,18 +54,29 @@ def wants_copies(cluster: Cluster, volume: Volume) -> bool:
 
 
 def select_protecting_copies(cluster: Cluster, inventory: VolumeInventory) -> VolumeInventory:
-    """Return the volumes that want copies, with only the copies that would survive the loss of their volume's node."""
+    """Return the volumes that get scheduled copies, with only the copies on the nodes that are meant to have them."""
     copies = inventory.select_copies()
-    volumes = {item.name: item for item in inventory.volumes if wants_copies(cluster, item)}
+    wanted = (item for item in inventory.volumes if wants_copies(cluster, item))
+    copies_alone = cluster.edition >= Edition.VERSION_0_7
+    volumes = {item.name: item for item in wanted if copies_alone or not _is_alone(inventory, item)}
     holders = {name: {item.name for item in list_candidates(inventory, volume)} for name, volume in volumes.items()}
     repositories = (item for item in copies.repositories if item.holder in holders.get(item.volume.name, ()))
     return replace(copies, volumes=tuple(volumes.values()), repositories=tuple(repositories))
 
 
 def list_candidates(inventory: VolumeInventory, volume: Volume) -> list[CopyHolder]:
-    """Return the nodes that can keep a volume's copies. A node outside the cluster is used only without a member."""
+    """Return the nodes that can keep a volume's copies. A node outside the cluster is used only without a member.
+
+    A single server keeps the copies itself. They do not survive it, but they undo mistakes.
+    """
+    if _is_alone(inventory, volume):
+        return [item for item in inventory.holders if item.name == volume.node]
     others = [item for item in inventory.holders if item.name != volume.node and item.is_eligible and not item.is_lost]
     return [item for item in others if item.is_member] or others
+
+
+def _is_alone(inventory: VolumeInventory, volume: Volume) -> bool:
+    return [item.name for item in inventory.holders if item.is_eligible] == [volume.node]
 
 
 def find_current_repository(inventory: VolumeInventory, volumes: Sequence[Volume]) -> VolumeRepository | None:
@@ -91,12 +107,30 @@ def choose_holder(inventory: VolumeInventory, volumes: Sequence[Volume]) -> str:
         return best.name if current.room_bytes < size and best.room_bytes >= factor * size else current.name
     if best.room_bytes < size:
         raise Refused(
-            f"The copy needs {format_size(size)}, but no other server has that much space to spare. "
+            f"The copy needs {format_size(size)}, but no server for copies has that much space to spare. "
             f"Node {best.name} has {format_size(max(best.room_bytes, 0)) or 'none'}.",
             f"Free up space in its /var/lib, add a server, or annotate the PVC with `{COPY_ANNOTATION}=false`.",
             reason=Reason.DISK_FULL,
         )
     return best.name
+
+
+def choose_urgent_holder(inventory: VolumeInventory, volumes: Sequence[Volume]) -> str:
+    """Return the node for a copy that a change waits for. Raises `Refused` if no node can take it now.
+
+    The copy undoes that change, so any node with room is better than a wait, even the volumes' own.
+    """
+    size = estimate_size(inventory, volumes)
+    available = {item.name: item for item in inventory.holders if not item.error and item.room_bytes > 0}
+    roomy = [item for item in available.values() if item.is_eligible and item.room_bytes >= size]
+    spare = max(roomy, key=lambda item: (item.name != volumes[0].node, item.room_bytes), default=None)
+    try:
+        name = choose_holder(inventory, volumes)
+    except Refused:
+        if spare is None:
+            raise
+        return spare.name
+    return spare.name if spare and name not in available else name
 
 
 def reserve_room(inventory: VolumeInventory, name: str, volumes: Sequence[Volume]) -> VolumeInventory:

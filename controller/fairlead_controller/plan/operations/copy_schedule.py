@@ -11,20 +11,37 @@ from fairlead_controller.plan.operations.copy_placement import (
     get_copy_schedule,
     select_protecting_copies,
 )
-from fairlead_controller.plan.operations.volume_schedule import list_busy_claims, list_due_backups
+from fairlead_controller.plan.operations.volume_schedule import has_recent_backup, list_busy_claims, list_due_backups
 from fairlead_wire.errors import Refused
+from fairlead_wire.protocol.projects import CopyPurpose
 
 
-def list_due_copies(cluster: Cluster, inventory: VolumeInventory, now: float) -> list[str]:
-    """Return the claims to copy. A copy on a leaving or lost node, or in a damaged repository, is replaced at once."""
+def list_due_copies(cluster: Cluster, inventory: VolumeInventory, now: float) -> dict[str, CopyPurpose]:
+    """Return the claims to copy. A copy on a leaving or lost node, or in a damaged repository, is replaced at once.
+
+    A project's volumes are due together, except for those whose copies fail. Those have their own retries.
+    """
     if (schedule := get_copy_schedule(cluster)) is None:
-        return []
+        return {}
     copies = select_protecting_copies(cluster, inventory)
     copies = replace(copies, repositories=tuple(item for item in copies.repositories if not item.is_damaged))
     blocked = {*list_busy_claims(inventory.operations), *inventory.misplaced}
-    due = (backup.claim for backup in list_due_backups(copies, schedule, now) if backup.claim not in blocked)
-    volumes = {volume.claim: volume for volume in copies.volumes}
-    return [claim for claim in due if _can_start(inventory, volumes[claim])]
+    volumes = {volume.claim: volume for volume in copies.volumes if volume.claim not in blocked}
+    backups = (item for item in list_due_backups(copies, schedule, now) if item.claim in volumes)
+    due = {item.claim: item for item in backups if _can_start(inventory, volumes[item.claim])}
+
+    def get_project(volume: Volume) -> str:
+        attempt = copies.find_last_attempt(volume) if volume.project else None
+        return "" if attempt and attempt.error else volume.project
+
+    def choose_purpose(claim: str) -> CopyPurpose:
+        follows_restore = claim in due and not due[claim].needs_window
+        is_early = follows_restore or has_recent_backup(copies, volumes[claim], schedule, now)
+        return CopyPurpose.AFTER_CHANGE if is_early else CopyPurpose.SCHEDULED
+
+    projects = {get_project(volumes[claim]) for claim in due} - {""}
+    others = (item.claim for item in volumes.values() if item.project in projects and get_project(item))
+    return {claim: choose_purpose(claim) for claim in (*due, *others)}
 
 
 def _can_start(inventory: VolumeInventory, volume: Volume) -> bool:

@@ -43,16 +43,15 @@ def choose_backup(backups: Sequence[StoredBackup], claim: str, command: str, pre
     return _require_one_candidate(_list_from_best(matching), claim, command)
 
 
-def choose_latest_backup(
-    backups: Sequence[StoredBackup], claim: str, command: str, accepts_shrunk: bool = False
-) -> StoredBackup:
-    """Return the backup for a lost directory, like `choose_backup`. It can be unverified: a download checks it too."""
+def choose_latest_backup(backups: Sequence[StoredBackup], claim: str, command: str) -> StoredBackup:
+    """Return the backup for a lost directory. It can be unverified: a download checks it too.
+
+    With a `command` for the error, this raises `Refused` if in doubt.
+    """
     intact = [(record, item) for record, item in backups if item.size and not item.is_damaged]
     usable = [(record, item) for record, item in intact if item.verified_at or not record.is_suspect]
-    if not usable:
-        return choose_backup(backups, claim, command)
-    ordered = _sort_as_recorded(usable)
-    return ordered[0] if accepts_shrunk else _require_one_candidate(ordered, claim, command)
+    ordered = _sort_as_recorded(usable) or _list_from_best(backups)
+    return _require_one_candidate(ordered, claim, command) if command else ordered[0]
 
 
 def describe_shrink(backups: Sequence[StoredBackup], chosen: VolumeBackup, command: str) -> Iterator[str]:

@@ -1,6 +1,6 @@
-"""Decides which backups of one repository expire.
+"""Decides which backups of one repository in S3 expire. `copy_retention` has the rules for copies.
 
-No rule reads the clock, and no rule for S3 compares two times. The repository's order shows which backup is newer, and
+No rule reads the clock, and no rule compares two times. The repository's order shows which backup is newer, and
 a rule counts only the days, weeks or months that have a backup. A jump of the clock or a long outage therefore costs
 one period.
 """
@@ -24,42 +24,38 @@ FOLLOW_UP_RETENTION = 2
 """The number of automatic backups that are kept for each volume after members' actions, such as restores."""
 
 
-def list_expired_backups(
-    backups: Sequence[VolumeBackup], settings: VolumeBackupSettings | None, is_copy: bool = False
-) -> list[VolumeBackup]:
+def list_expired_backups(backups: Sequence[VolumeBackup], settings: VolumeBackupSettings | None) -> list[VolumeBackup]:
     """Return the backups that no rule keeps. `backups` is in the repository's order, newest first.
 
     Members' manual backups replace only each other, and so do follow-ups. Without a schedule, no others expire.
     """
     manual = [backup for backup in backups if backup.is_from_member and not backup.is_follow_up]
     follow_ups = [backup for backup in backups if backup.is_follow_up]
-    expired = _list_expired(manual, MEMBER_RETENTION, (0, 0, 0), is_copy)
-    expired += _list_expired(follow_ups, FOLLOW_UP_RETENTION, (0, 0, 0), is_copy)
+    expired = _list_expired(manual, MEMBER_RETENTION, (0, 0, 0))
+    expired += _list_expired(follow_ups, FOLLOW_UP_RETENTION, (0, 0, 0))
     if settings:
         others = [backup for backup in backups if not backup.is_from_member]
-        expired += _list_expired(others, settings.retention, settings.kept_periods, is_copy)
+        expired += _list_expired(others, settings.retention, settings.kept_periods)
     return expired
 
 
-def _list_expired(
-    backups: Sequence[VolumeBackup], count: int, periods: tuple[int, int, int], is_copy: bool
-) -> list[VolumeBackup]:
+def _list_expired(backups: Sequence[VolumeBackup], count: int, periods: tuple[int, int, int]) -> list[VolumeBackup]:
     good = [backup for backup in backups if backup.verified_at and backup.size]
     checked = [backup for backup in good if not backup.awaits_check]
     days, weeks, months = periods
     retained = {
-        *_list_newest(backups, count),
+        *list_newest(backups, count),
         *checked[:1],  # all newer backups may be incomplete
-        *_list_first_of_periods(good, _get_day, days),
-        *_list_first_of_periods(good, _get_week, weeks),
-        *_list_first_of_periods(good, _get_month, months),
-        *(_list_copies_around_shrinks(good) if is_copy else list_backups_before_shrinks(good)),
+        *list_first_of_periods(good, get_day, days),
+        *list_first_of_periods(good, _get_week, weeks),
+        *list_first_of_periods(good, _get_month, months),
+        *list_backups_before_shrinks(good),
     }
     larger = [backup for backup in good if backup in retained and is_much_smaller(good[0], backup)]
-    if larger and not is_copy:
+    if larger:
         # Without one backup of each day, the days since the shrink could not be counted.
         since_shrink = set(good[: good.index(larger[-1])])
-        retained.update(since_shrink.intersection(_list_first_of_periods(good, _get_day, SETTLING_DAYS)))
+        retained.update(since_shrink.intersection(list_first_of_periods(good, get_day, SETTLING_DAYS)))
     return [backup for backup in backups if backup not in retained]
 
 
@@ -72,7 +68,7 @@ def list_recent_backups(backups: Sequence[VolumeBackup]) -> Sequence[VolumeBacku
     """Return the backups of the newest `SETTLING_DAYS` days that have a backup. Both lists are newest first."""
     days = set()
     for count, backup in enumerate(backups):
-        days.add(_get_day(backup))
+        days.add(get_day(backup))
         if len(days) > SETTLING_DAYS:
             return backups[:count]
     return backups
@@ -90,20 +86,7 @@ def list_backups_before_shrinks(backups: Sequence[VolumeBackup]) -> list[VolumeB
     return steps[1:]
 
 
-def _list_copies_around_shrinks(copies: Sequence[VolumeBackup]) -> list[VolumeBackup]:
-    """Return the copies on both sides of each recent shrink. The later one dates it.
-
-    A node has no room for one copy of each day, so the days since a shrink are measured instead of counted.
-    """
-    retained = []
-    for before in list_backups_before_shrinks(copies):
-        after = copies[copies.index(before) - 1]
-        if copies[0].created_at - after.created_at < SETTLING_DAYS * DAY_SECONDS:
-            retained += [before, after]
-    return retained
-
-
-def _list_newest(backups: Sequence[VolumeBackup], count: int) -> list[VolumeBackup]:
+def list_newest(backups: Sequence[VolumeBackup], count: int) -> list[VolumeBackup]:
     """Return the backups that fewer than `count` verified ones have replaced. An empty one replaces only empty ones."""
     retained = []
     newer = 0
@@ -119,7 +102,7 @@ def _list_newest(backups: Sequence[VolumeBackup], count: int) -> list[VolumeBack
     return retained
 
 
-def _list_first_of_periods(
+def list_first_of_periods(
     backups: Sequence[VolumeBackup], get_period: Callable[[VolumeBackup], int], count: int
 ) -> list[VolumeBackup]:
     """Return the first backup of the newest periods. Unlike the last, a backup of later damage cannot replace it."""
@@ -127,12 +110,13 @@ def _list_first_of_periods(
     return list(first_by_period.values())[:count]
 
 
-def _get_day(backup: VolumeBackup) -> int:
+def get_day(backup: VolumeBackup) -> int:
+    """Return the number of a backup's day in UTC."""
     return int(backup.created_at // DAY_SECONDS)
 
 
 def _get_week(backup: VolumeBackup) -> int:
-    return (_get_day(backup) + 3) // 7  # Weeks start on Monday, and day 0 was a Thursday.
+    return (get_day(backup) + 3) // 7  # Weeks start on Monday, and day 0 was a Thursday.
 
 
 def _get_month(backup: VolumeBackup) -> int:

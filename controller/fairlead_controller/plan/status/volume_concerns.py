@@ -13,6 +13,7 @@ from fairlead_controller.model.backups.volumes import (
 )
 from fairlead_controller.model.concern import Concern, divide_concern
 from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.operations.copy_expiry import UNUSED_SECONDS
 from fairlead_controller.plan.status.backup_concerns import MAX_UNCONFIRMED_SECONDS
 from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.plan.status.volume_health import FAILURE_SECONDS, BackupProblem, VolumeHealth, has_failed
@@ -164,7 +165,7 @@ def _list_confirmation_concerns(operation: VolumeOperation, now: float) -> Itera
         yield replace(_build_operation_concern(operation, "is not confirmed", cause, remedy), reason=reason)
     elif operation.error:
         yield _build_operation_concern(operation, "was interrupted", operation.error)
-    elif now - operation.updated_at > MAX_UNCONFIRMED_SECONDS:
+    elif now - operation.updated_at > MAX_UNCONFIRMED_SECONDS + (UNUSED_SECONDS if operation.expires else 0):
         cause = f"The previous contents still use disk space on {operation.source_node}."
         yield _build_operation_concern(operation, "is not confirmed", cause, f"Run {confirm} to delete them.")
 

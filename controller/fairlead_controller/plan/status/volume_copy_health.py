@@ -1,4 +1,4 @@
-"""Assesses the copies of a cluster's local volumes on other nodes."""
+"""Assesses the copies of a cluster's local volumes."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from fairlead_controller.plan.operations.copy_placement import (
     select_protecting_copies,
 )
 from fairlead_controller.plan.operations.volume_groups import is_complete
+from fairlead_controller.plan.operations.volume_recovery import choose_recovery, select_surviving
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason
 
@@ -23,7 +24,7 @@ MAX_QUIET_FAILURES = 2
 
 @dataclass(frozen=True)
 class CopyHealth:
-    """A volume with its newest verified copy on an available node. `problem` is empty unless a user must act."""
+    """A volume with the intact copy that a restore would use. `problem` is empty unless a user must act."""
 
     volume: Volume
     backup: VolumeBackup | None
@@ -32,24 +33,28 @@ class CopyHealth:
     cause: str = ""
 
 
-def assess_copies(cluster: Cluster, inventory: VolumeInventory, since: float, now: float) -> Iterator[CopyHealth]:
+def assess_copies(
+    cluster: Cluster, inventory: VolumeInventory, since: float, now: float, is_single_server: bool = False
+) -> Iterator[CopyHealth]:
     """Yield the health of each volume that should have copies. The schedule has run since the Unix time `since`."""
     if (schedule := get_copy_schedule(cluster)) is None:
         return
     copies = select_protecting_copies(cluster, inventory)
-    available = {holder.name for holder in inventory.holders if not holder.error}
-    reachable = (item for item in copies.repositories if item.holder in available)
-    restorable = replace(copies, repositories=tuple(reachable))
+    restorable = select_surviving(copies, ())
     for volume in copies.volumes:
-        health = _find_newest_copy(restorable, volume, now)
-        backup = _find_newest_copy(copies, volume, now).backup  # Its holder may only be rebooting.
+        health = _find_recovery(restorable, volume)
+        backup = _find_newest_copy(copies, volume, now)  # Its holder may only be rebooting.
         cause, is_lasting = _find_cause(inventory, volume)
         due_at = backup.created_at + schedule.interval_seconds if backup else volume.created_at
         is_overdue = now > max(due_at, since) + OVERDUE_SECONDS
-        if backup is None and (is_overdue or is_lasting):
-            health = replace(health, problem="has no intact copy on another server", cause=cause)
+        place = "" if is_single_server else " on another server"
+        if health.holder == volume.node and not is_single_server:
+            cause = "No other server is free or in this cluster."
+            health = CopyHealth(volume, None, "", f"has no intact copy{place}", cause)
+        elif backup is None and (is_overdue or is_lasting):
+            health = replace(health, problem=f"has no intact copy{place}", cause=cause)
         elif is_overdue or is_lasting:
-            health = replace(health, problem="gets no new copies on another server", cause=cause)
+            health = replace(health, problem=f"gets no new copies{place}", cause=cause)
         elif backup and not is_complete(copies, backup):
             cause = "One freeze for all volumes would take too long. A database may not start from these copies."
             health = replace(
@@ -58,12 +63,19 @@ def assess_copies(cluster: Cluster, inventory: VolumeInventory, since: float, no
         yield health
 
 
-def _find_newest_copy(copies: VolumeInventory, volume: Volume, now: float) -> CopyHealth:
-    for record, backup in copies.list_backups(volume.claim, volume.name):
-        is_intact = backup.verified_at and not record.is_suspect
-        if is_intact and backup.created_at <= now + OVERDUE_SECONDS:
-            return CopyHealth(volume, backup, record.holder)
-    return CopyHealth(volume, None, "")
+def _find_recovery(copies: VolumeInventory, volume: Volume) -> CopyHealth:
+    recovery = choose_recovery(copies, volume)
+    if recovery is None:
+        return CopyHealth(volume, None, "")
+    record, backup = recovery
+    is_intact = not backup.is_damaged and (backup.verified_at or not record.is_suspect)
+    return CopyHealth(volume, backup, record.holder) if is_intact else CopyHealth(volume, None, "")
+
+
+def _find_newest_copy(copies: VolumeInventory, volume: Volume, now: float) -> VolumeBackup | None:
+    """Return the last copy that the schedule has completed."""
+    sound = (item for record, item in copies.list_backups(volume.claim, volume.name) if not record.is_suspect)
+    return next((item for item in sound if item.verified_at and item.created_at <= now + OVERDUE_SECONDS), None)
 
 
 def _find_cause(inventory: VolumeInventory, volume: Volume) -> tuple[str, bool]:

@@ -8,11 +8,12 @@ from datetime import UTC, datetime
 
 from fairlead_controller.model.backups.volumes import VolumeInventory
 from fairlead_controller.plan.formatting import join_names
+from fairlead_controller.plan.operations.volume_recovery import choose_recovery, select_surviving
 
 
 @dataclass(frozen=True, order=True)
 class VolumeAtRisk:
-    """A volume on `node`. `saved_at` is the Unix time of its newest copy or backup, or 0. `holder` is "" for S3."""
+    """A volume on `node`. `saved_at` is the Unix time of what a restore would use, or 0. `holder` is "" for S3."""
 
     saved_at: float
     claim: str
@@ -24,19 +25,18 @@ class VolumeAtRisk:
 
 def list_volumes_at_risk(inventory: VolumeInventory, nodes: Collection[str]) -> tuple[VolumeAtRisk, ...]:
     """Return the volumes of these nodes, least protected first. A copy on an unavailable node does not count."""
-    unavailable = {*nodes, *(holder.name for holder in inventory.holders if holder.error)}
+    surviving = select_surviving(inventory, nodes)
     unlisted = {holder.name for holder in inventory.holders if not holder.was_listed}.difference(nodes)
     found = []
     for volume in (item for item in inventory.volumes if item.node in nodes):
-        backups = inventory.list_backups(volume.claim, volume.name)
-        usable = (
-            VolumeAtRisk(backup.created_at, volume.claim, volume.node, record.holder)
-            for record, backup in backups
-            if record.holder not in unavailable and not backup.is_damaged
-            if backup.verified_at or not record.is_suspect
-        )
-        is_unknown = bool(unlisted) or any(record.holder in unavailable - {volume.node} for record, _ in backups)
-        found.append(next(usable, VolumeAtRisk(0.0, volume.claim, volume.node, is_unknown=is_unknown)))
+        if recovery := choose_recovery(surviving, volume):
+            record, backup = recovery
+            found.append(VolumeAtRisk(backup.created_at, volume.claim, volume.node, record.holder))
+        else:
+            is_elsewhere = any(
+                record.holder != volume.node for record, _ in inventory.list_backups(volume.claim, volume.name)
+            )
+            found.append(VolumeAtRisk(0.0, volume.claim, volume.node, is_unknown=bool(unlisted) or is_elsewhere))
     return tuple(sorted(found))
 
 

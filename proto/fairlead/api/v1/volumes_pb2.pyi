@@ -39,6 +39,10 @@ class VolumeBackup(_message.Message):
     EARLIER_VOLUME_FIELD_NUMBER: _builtins.int
     IS_COPY_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    INSTANT_FIELD_NUMBER: _builtins.int
+    PURPOSE_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
+    UNCHANGED_SINCE_TIME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the restic snapshot."""
     method: _builtins.str
@@ -63,6 +67,12 @@ class VolumeBackup(_message.Message):
     """Whether this is a copy on another node instead of a backup in S3. A copy has no `repository`."""
     node: _builtins.str
     """The name of the node that stores the copy. Empty for a tenant's member."""
+    instant: _builtins.str
+    """An ID that is the same for all backups from one instant."""
+    purpose: _builtins.str
+    """Why a copy was created: `scheduled`, `manual`, `before-release`, `before-replacement` or `after-change`."""
+    release: _builtins.int
+    """The number of the project's release that has requested the copy, or 0."""
     @_builtins.property
     def create_time(self) -> _timestamp_pb2.Timestamp:
         """The time at which the backup was created."""
@@ -74,6 +84,10 @@ class VolumeBackup(_message.Message):
     @_builtins.property
     def partner_claims(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The other PVCs of the volume's pods, as `NAMESPACE/NAME`. They are backed up and restored together."""
+
+    @_builtins.property
+    def unchanged_since_time(self) -> _timestamp_pb2.Timestamp:
+        """If set, the volume had the same contents from this time until `create_time`."""
 
     def __init__(
         self,
@@ -92,10 +106,14 @@ class VolumeBackup(_message.Message):
         earlier_volume: _builtins.bool = ...,
         is_copy: _builtins.bool = ...,
         node: _builtins.str = ...,
+        instant: _builtins.str = ...,
+        purpose: _builtins.str = ...,
+        release: _builtins.int = ...,
+        unchanged_since_time: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "verify_time", b"verify_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "unchanged_since_time", b"unchanged_since_time", "verify_time", b"verify_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "damaged", b"damaged", "earlier_volume", b"earlier_volume", "frozen_seconds", b"frozen_seconds", "id", b"id", "is_copy", b"is_copy", "method", b"method", "node", b"node", "partner_claims", b"partner_claims", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "verify_time", b"verify_time", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_time", b"create_time", "damaged", b"damaged", "earlier_volume", b"earlier_volume", "frozen_seconds", b"frozen_seconds", "id", b"id", "instant", b"instant", "is_copy", b"is_copy", "method", b"method", "node", b"node", "partner_claims", b"partner_claims", "purpose", b"purpose", "release", b"release", "repository", b"repository", "seconds", b"seconds", "size_bytes", b"size_bytes", "unchanged_since_time", b"unchanged_since_time", "verify_time", b"verify_time", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -125,6 +143,8 @@ class VolumeOperation(_message.Message):
     LOST_FILE_COUNT_FIELD_NUMBER: _builtins.int
     KEEPS_PREVIOUS_FIELD_NUMBER: _builtins.int
     USES_COPY_FIELD_NUMBER: _builtins.int
+    CAPTURED_FIELD_NUMBER: _builtins.int
+    DATA_MARK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID for `WatchVolumeOperations`. Empty if the operation has not been started."""
     claim: _builtins.str
@@ -157,6 +177,10 @@ class VolumeOperation(_message.Message):
     """Whether the volume's previous contents are kept. Unlike `previous_node`, this is also set for a tenant's member."""
     uses_copy: _builtins.bool
     """Whether the operation writes or reads a copy on another node instead of a backup in S3."""
+    captured: _builtins.bool
+    """Whether later writes cannot reach the new backup. For a copy before a release, this precedes the upload."""
+    data_mark: _builtins.str
+    """For a restore or an undo in a project, the annotation `fairlead.dev/data-mark` that the PVC receives."""
     @_builtins.property
     def backup(self) -> Global___VolumeBackup:
         """The backup that is restored or was created, if any."""
@@ -196,10 +220,12 @@ class VolumeOperation(_message.Message):
         lost_file_count: _builtins.int = ...,
         keeps_previous: _builtins.bool = ...,
         uses_copy: _builtins.bool = ...,
+        captured: _builtins.bool = ...,
+        data_mark: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "create_time", b"create_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "claim", b"claim", "create_time", b"create_time", "error", b"error", "id", b"id", "keeps_previous", b"keeps_previous", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "uses_copy", b"uses_copy", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "captured", b"captured", "claim", b"claim", "create_time", b"create_time", "data_mark", b"data_mark", "error", b"error", "id", b"id", "keeps_previous", b"keeps_previous", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "uses_copy", b"uses_copy", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -222,6 +248,8 @@ class Volume(_message.Message):
     SHARED_FIELD_NUMBER: _builtins.int
     NOT_BACKED_UP_FIELD_NUMBER: _builtins.int
     COPIES_FIELD_NUMBER: _builtins.int
+    RECOVERY_FIELD_NUMBER: _builtins.int
+    PROJECT_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
     claim: _builtins.str
     """The PersistentVolumeClaim (PVC), as `NAMESPACE/NAME`."""
@@ -237,6 +265,8 @@ class Volume(_message.Message):
     """Whether the PVC is known to be deleted, or not bound to a local or shared volume."""
     shared: _builtins.bool
     """Whether the volume is on the file system that all nodes share."""
+    project: _builtins.str
+    """The project of `fairlead deploy` to which the PVC belongs, if any."""
     @_builtins.property
     def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeBackup]:
         """The backups in S3, newest first."""
@@ -256,6 +286,10 @@ class Volume(_message.Message):
         """The copies on other nodes, newest first. They are not off-site."""
 
     @_builtins.property
+    def recovery(self) -> Global___VolumeBackup:
+        """The copy or backup that `RestoreMissingVolumes` would use if the volume's node were lost now. Unset without one."""
+
+    @_builtins.property
     def usage(self) -> Global___VolumeUsage:
         """The disk space that the volume uses. Unset for a shared volume, and until its agent has measured it."""
 
@@ -273,11 +307,13 @@ class Volume(_message.Message):
         shared: _builtins.bool = ...,
         not_backed_up: Global___NotBackedUp | None = ...,
         copies: _abc.Iterable[Global___VolumeBackup] | None = ...,
+        recovery: Global___VolumeBackup | None = ...,
+        project: _builtins.str = ...,
         usage: Global___VolumeUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["not_backed_up", b"not_backed_up", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["not_backed_up", b"not_backed_up", "recovery", b"recovery", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "capacity", b"capacity", "claim", b"claim", "copies", b"copies", "excluded", b"excluded", "missing_claim", b"missing_claim", "node", b"node", "not_backed_up", b"not_backed_up", "operations", b"operations", "shared", b"shared", "size_bytes", b"size_bytes", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "capacity", b"capacity", "claim", b"claim", "copies", b"copies", "excluded", b"excluded", "missing_claim", b"missing_claim", "node", b"node", "not_backed_up", b"not_backed_up", "operations", b"operations", "project", b"project", "recovery", b"recovery", "shared", b"shared", "size_bytes", b"size_bytes", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -596,6 +632,9 @@ class BackUpVolumesRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
     COPY_FIELD_NUMBER: _builtins.int
+    PROJECT_FIELD_NUMBER: _builtins.int
+    PURPOSE_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Required. The resource name of the cluster, in the format `clusters/NAME`."""
     all_volumes: _builtins.bool
@@ -605,10 +644,16 @@ class BackUpVolumesRequest(_message.Message):
     preview_token: _builtins.str
     """The `token` of a preview. If set, the request fails if its volumes, backups or nodes differ from that preview."""
     copy: _builtins.bool
-    """If true, creates copies on other nodes instead of backups in S3. A tenant's member cannot set it."""
+    """If true, creates copies on other nodes instead of backups in S3. A tenant's member also needs `project`."""
+    project: _builtins.str
+    """Copies this project's local volumes at one instant, except those that have opted out. Requires `copy`."""
+    purpose: _builtins.str
+    """The `purpose` of a project's copies, which determines their retention. Default: `manual`."""
+    release: _builtins.int
+    """The number of the release that requests a project's copies."""
     @_builtins.property
     def claims(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The PVCs, as `NAMESPACE/NAME`. Set either `claims` or `all_volumes`."""
+        """The PVCs, as `NAMESPACE/NAME`. Set one of `claims`, `all_volumes` and `project`."""
 
     def __init__(
         self,
@@ -619,10 +664,13 @@ class BackUpVolumesRequest(_message.Message):
         validate_only: _builtins.bool = ...,
         preview_token: _builtins.str = ...,
         copy: _builtins.bool = ...,
+        project: _builtins.str = ...,
+        purpose: _builtins.str = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_volumes", b"all_volumes", "claims", b"claims", "cluster", b"cluster", "copy", b"copy", "preview_token", b"preview_token", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_volumes", b"all_volumes", "claims", b"claims", "cluster", b"cluster", "copy", b"copy", "preview_token", b"preview_token", "project", b"project", "purpose", b"purpose", "release", b"release", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -658,6 +706,26 @@ class RestoreVolumeRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class BackupIdsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     CLUSTER_FIELD_NUMBER: _builtins.int
     CLAIM_FIELD_NUMBER: _builtins.int
     BACKUP_ID_FIELD_NUMBER: _builtins.int
@@ -667,10 +735,11 @@ class RestoreVolumeRequest(_message.Message):
     PREVIEW_TOKEN_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     ONLY_THIS_CLAIM_FIELD_NUMBER: _builtins.int
+    BACKUP_IDS_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     """Required. The resource name of the cluster, in the format `clusters/NAME`."""
     claim: _builtins.str
-    """Required. The PVC, as `NAMESPACE/NAME`."""
+    """The PVC, as `NAMESPACE/NAME`. Required without `backup_ids`."""
     backup_id: _builtins.str
     """The ID of the backup or copy, or a unique prefix. Default: the newest, preferring those with data, then those that
     are verified.
@@ -687,6 +756,12 @@ class RestoreVolumeRequest(_message.Message):
     """If true, omits the files whose data is damaged or missing instead of failing."""
     only_this_claim: _builtins.bool
     """If true, restores only this PVC. By default, the other PVCs of its pods return to the same instant."""
+    @_builtins.property
+    def backup_ids(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The IDs of backups or copies by PVC, to restore several PVCs of one namespace together. Their previous contents
+        are deleted after a week, without `ConfirmVolume`.
+        """
+
     def __init__(
         self,
         *,
@@ -699,10 +774,11 @@ class RestoreVolumeRequest(_message.Message):
         preview_token: _builtins.str = ...,
         skip_damaged: _builtins.bool = ...,
         only_this_claim: _builtins.bool = ...,
+        backup_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "claim", b"claim", "cluster", b"cluster", "only_this_claim", b"only_this_claim", "preview_token", b"preview_token", "skip_damaged", b"skip_damaged", "target_claim", b"target_claim", "target_node", b"target_node", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "backup_ids", b"backup_ids", "claim", b"claim", "cluster", b"cluster", "only_this_claim", b"only_this_claim", "preview_token", b"preview_token", "skip_damaged", b"skip_damaged", "target_claim", b"target_claim", "target_node", b"target_node", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

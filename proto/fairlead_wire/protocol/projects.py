@@ -1,0 +1,44 @@
+"""The labels and annotations by which the controller recognizes the volumes of a project of `fairlead deploy`.
+
+A *mark* describes a volume's data: the release that runs on it, and the jobs that have completed on it. The CLI writes
+it on the claim. The controller stores it with each backup, and puts it back on the claim with that backup's data.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+MANAGER = "fairlead-deploy"
+MANAGER_LABEL = "app.kubernetes.io/managed-by"
+MARK_ANNOTATION = "fairlead.dev/data-mark"
+RESTORED_ANNOTATION = "fairlead.dev/restored"
+"""Is on a claim from the replacement of its data until the next release."""
+MAX_MARK_LENGTH = 4096
+
+
+class CopyPurpose(StrEnum):
+    """Why a copy was created. A copy replaces only those with the same purpose."""
+
+    SCHEDULED = "scheduled"
+    MANUAL = "manual"
+    BEFORE_RELEASE = "before-release"
+    BEFORE_REPLACEMENT = "before-replacement"
+    AFTER_CHANGE = "after-change"
+
+
+@dataclass(frozen=True)
+class DataMark:
+    """The ID of a release, which is empty if it is unknown, and the names of the completed jobs."""
+
+    release: str = ""
+    jobs: frozenset[str] = frozenset()
+
+    @staticmethod
+    def parse(text: str) -> DataMark:
+        """Return the mark in an annotation. Users can edit it, so any text is valid."""
+        release, _, jobs = text[:MAX_MARK_LENGTH].partition(";")
+        return DataMark(release, frozenset(jobs.split()))
+
+    def __str__(self) -> str:
+        return f"{self.release};{' '.join(sorted(self.jobs))}"
