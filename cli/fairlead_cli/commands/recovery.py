@@ -28,7 +28,7 @@ from fairlead_cli.framework.options import (
 from fairlead_cli.framework.output import OutputFormat, print_result
 from fairlead_cli.framework.prompts import is_interactive, run_prompt
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.recovery_files import get_recovery_directory
+from fairlead_cli.local_state.recovery_files import get_key_path
 from fairlead_cli.recovery import choices
 from fairlead_cli.recovery.choices import Choice, Loss, Situation
 from fairlead_cli.recovery.steps import NEW, Placeholder, Step
@@ -102,9 +102,9 @@ def _run_menu(context: typer.Context, situation: Situation, output: OutputFormat
 
 
 def find_key_copy(context: contexts.Context) -> str:
-    """Return the path of the encryption key that `fairlead install` saved on this machine, or ""."""
+    """Return the path of the encryption key that is saved on this machine, or ""."""
     try:
-        path = get_recovery_directory(context.fleet_id) / "seal.key"
+        path = get_key_path(context.fleet_id)
         return str(path) if path.is_file() else ""
     except (OSError, Invalid):
         return ""

@@ -108,7 +108,7 @@ def run_with_client(context: typer.Context, work: Callable[[Client], Coroutine[A
 
 
 async def _run_work(work: Callable[[Client], Coroutine[Any, Any, T]], client: Client) -> T:
-    """Run a command's calls, and maintain the emergency kubeconfigs. Their module is slow to import."""
+    """Run a command's calls, and maintain the recovery files. Their modules are slow to import."""
     from fairlead_cli.local_state.recovery_files import claim_daily_check, is_user_refusal
 
     try:
@@ -120,9 +120,9 @@ async def _run_work(work: Callable[[Client], Coroutine[Any, Any, T]], client: Cl
             record_refusal(client.context)
         raise
     if claim_daily_check(client.context, time.time()):
-        from fairlead_cli.kubeconfigs.emergency_kubeconfig import refresh_all
+        from fairlead_cli.kubeconfigs.admin_recovery import maintain_recovery_files
 
-        await refresh_all(client)
+        await maintain_recovery_files(client)
     return result
 
 

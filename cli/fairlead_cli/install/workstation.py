@@ -59,7 +59,7 @@ from fairlead_cli.kubeconfigs.routes import (
     set_working_routes,
 )
 from fairlead_cli.local_state import contexts
-from fairlead_cli.local_state.recovery_files import get_kubeconfig_path, get_recovery_directory
+from fairlead_cli.local_state.recovery_files import get_key_path, get_kubeconfig_path
 from fairlead_cli.system import shipped_files
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import Refused
@@ -73,7 +73,7 @@ KUBECTL_URL = "https://dl.k8s.io/release/{release}/bin/{platform}/kubectl"
 
 def save_encryption_key(plan: Plan, server: Server, access: FleetAccess) -> None:
     """Copy the controller's encryption key, unless the user keeps it outside the data directory."""
-    path = get_recovery_directory(access.get_context().fleet_id) / "seal.key"
+    path = get_key_path(access.get_context().fleet_id)
     if not path.exists() and (key := base64.b64decode(server.host.read("read_encryption_key"))):
         write_private(path, key)
     if path.exists():

@@ -14,6 +14,7 @@ from fairlead.api.v1 import kubeconfigs_pb2
 from fairlead.client.lifetime import lifetime
 from fairlead_cli.connection.client import CALL_SECONDS, Client, run_with_client
 from fairlead_cli.kubeconfigs import emergency_kubeconfig
+from fairlead_cli.kubeconfigs.admin_recovery import maintain_recovery_files
 from fairlead_cli.kubeconfigs.credential_cache import (
     COMMAND,
     CacheEntry,
@@ -198,7 +199,7 @@ async def _refresh_files(client: Client, access: AccessRequest, ca_path: Path, t
     emergency = emergency_kubeconfig.find_own(client.context, access.cluster)
     has_other_cas = emergency is not None and emergency.ca_bundle != credential.authority
     if claim_daily_check(client.context, time.time()) or has_other_cas:
-        await emergency_kubeconfig.refresh_all(client)
+        await maintain_recovery_files(client)
     return entry
 
 

@@ -1,4 +1,4 @@
-"""Reads and renews the emergency kubeconfig, a static admin kubeconfig that `fairlead install` saves.
+"""Reads and renews the emergency kubeconfig, a static admin kubeconfig that `install` and `login` save.
 
 The file belongs to the admin whom its certificate names. Only that admin's contexts renew it or fall back to it.
 Once a day, a command compares the file with the cluster. Parallel renewals each write a complete, valid file.
@@ -131,6 +131,20 @@ async def refresh_all(client: Client) -> None:
             continue
         except (FairleadError, OSError) as error:
             print_err(f"Warning: Cannot update the emergency kubeconfig of cluster {cluster}. {error}")
+
+
+async def create_if_missing(client: Client, cluster: str) -> None:
+    """Save a cluster's emergency kubeconfig, unless this machine has one. Raises `FairleadError`."""
+    if cluster not in list_clusters(client.context) and await may_replace_certificate(client):
+        config = await issue_emergency_kubeconfig(client, cluster, "")
+        await route_kubeconfig(client, cluster, config, get_ca_bundle(config), {})
+        write_kubeconfig(get_kubeconfig_path(client.context, cluster), config)
+
+
+def is_fleet_admin(context: Context) -> bool:
+    """Return whether the context's user is an admin of all clusters, and has not logged in with single sign-on."""
+    admin = _read_admin(context)
+    return admin is not None and not admin.clusters
 
 
 async def may_replace_certificate(client: Client) -> bool:

@@ -19,6 +19,16 @@ def get_recovery_directory(fleet_id: str) -> Path:
     return config_directory() / "recovery" / fleet_id
 
 
+def get_key_path(fleet_id: str) -> Path:
+    """Return the path of this machine's copy of a fleet's encryption key."""
+    return get_recovery_directory(fleet_id) / "seal.key"
+
+
+def get_login_marker(context: Context) -> Path:
+    """Return the path of the file that exists if a fleet admin has logged in to this context with an invitation."""
+    return get_recovery_directory(context.fleet_id) / f".login-{context.name}"
+
+
 def get_kubeconfig_path(context: Context, cluster: str) -> Path:
     """Return the path of a cluster's emergency kubeconfig, which works without the controller."""
     return get_recovery_directory(context.fleet_id) / f"{cluster}.kubeconfig"
@@ -38,16 +48,16 @@ def is_user_refusal(error: FairleadError) -> bool:
 
 
 def claim_daily_check(context: Context, now: float) -> bool:
-    """Return whether this command should check the emergency kubeconfigs, and postpone the next check by a day."""
-    if not list_clusters(context):
-        return False
-    marker = get_recovery_directory(context.fleet_id) / f".checked-{context.name}"
+    """Return whether this command should check the recovery files, and postpone the next check by a day."""
     try:
+        if not (list_clusters(context) or get_login_marker(context).exists()):
+            return False
+        marker = get_recovery_directory(context.fleet_id) / f".checked-{context.name}"
         if marker.exists() and 0 <= now - marker.stat().st_mtime < CHECK_INTERVAL_SECONDS:
             return False
         marker.unlink(missing_ok=True)  # After sudo, the marker belongs to root.
         marker.touch(0o600)
         os.utime(marker, (now, now))
-    except OSError:
+    except (OSError, Invalid):
         return False
     return True

@@ -232,6 +232,9 @@ _RULES_BY_SERVICE: Mapping[str, Mapping[str, AccessRule]] = {
         "SetS3Storage": AccessRule(ADMINS, event="s3-storage-set"),
         "DeleteS3Storage": AccessRule(ADMINS, event="s3-storage-removed"),
         "CreateControllerBackup": AccessRule(ADMINS, event="backup-created"),
+        "ExportEncryptionKey": AccessRule(
+            ADMINS, event="encryption-key-exported", allows_sso=False, allows_credentials=False
+        ),
     },
     "fairlead.api.v1.PeopleService": {
         "InvitePerson": AccessRule(ADMINS | TENANT_ADMINS, event="person-invited", allows_sso=False),

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from importlib.metadata import version
+from pathlib import Path
 from typing import Protocol
 
 from fairlead_controller.api.authorization import Authorizer
@@ -109,6 +110,8 @@ class ApiDependencies(Core):
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus
     back_up_to_nodes: Callable[[], Awaitable[None]] | None = None
     """Waits until a holder has a backup of the current database. Raises `FairleadError` if none gets one."""
+    key_file: Path | None = None
+    """The default location of the encryption key, which fleet admins can export."""
     join_findings: JoinFindings = field(default_factory=JoinFindings)
     forgotten_calls: dict[str, float] = field(default_factory=dict)
     """The time at which the agent of each forgotten node last called, by node ID."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 
 from fairlead_controller.api.authorization import Authorizer
 from fairlead_controller.api.core import Core
@@ -82,6 +83,7 @@ def build_subsystems(
     get_node_backups: Callable[[], NodeBackupStatus] = NodeBackupStatus,
     supervisor: Supervisor | None = None,
     back_up_to_nodes: Callable[[], Awaitable[None]] | None = None,
+    key_file: Path | None = None,
 ) -> Subsystems:
     """Create and connect the agent dispatch, the reconciler, the backups, the API dependencies and the dashboard.
 
@@ -111,6 +113,7 @@ def build_subsystems(
         require_lease=require_lease,
         get_node_backups=get_node_backups,
         back_up_to_nodes=back_up_to_nodes,
+        key_file=key_file,
     )
     reconciler.on_update_failed(partial(undo_failed_update, deps))
     return Subsystems(dispatch, reconciler, deps, DashboardSite(deps))

@@ -46,7 +46,7 @@ from fairlead_controller.process.takeover.node_backups import NodeBackups
 from fairlead_controller.process.usage_recorder import UsageRecorder
 from fairlead_controller.reconcile.returned_nodes import delete_returned_nodes_forever
 from fairlead_controller.spec.option_schemas import load_option_schemas
-from fairlead_controller.store.key_sources import KeySource
+from fairlead_controller.store.key_sources import KEY_FILE, KeySource
 from fairlead_controller.web.certificate import WebCertificate
 from fairlead_controller.wiring.config import ServeConfig
 from fairlead_controller.wiring.ports import Clock
@@ -169,6 +169,7 @@ async def _run_leader(
             get_node_backups=lambda: node_backups.get_status(),
             back_up_to_nodes=lambda: node_backups.back_up_now(),
             supervisor=leadership.supervisor,
+            key_file=config.data_dir / KEY_FILE,
         )
         sessions = subsystems.dispatch.sessions
         node_backups: NodeBackups = NodeBackups(store, subsystems.dispatch, config, await store.read_backup_key())

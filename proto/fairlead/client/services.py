@@ -83,6 +83,10 @@ class BackupService(Service[Way]):
         "CreateControllerBackup", backups_pb2.CreateControllerBackupRequest, backups_pb2.CreateControllerBackupResponse
     )
     """Uploads a backup of the controller, and returns when the upload is complete."""
+    export_encryption_key = Call(
+        "ExportEncryptionKey", backups_pb2.ExportEncryptionKeyRequest, backups_pb2.ExportEncryptionKeyResponse
+    )
+    """Returns the encryption key, which a takeover requires, and which decrypts every backup of the fleet."""
 
 
 class CertificateService(Service[Way]):

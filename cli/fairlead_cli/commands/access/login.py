@@ -22,6 +22,7 @@ from fairlead_cli.connection.client import CALL_SECONDS
 from fairlead_cli.framework.options import create_command_app, format_examples, get_global_options
 from fairlead_cli.framework.output import OutputFormat, OutputOption, print_result
 from fairlead_cli.framework.prompts import run_prompt
+from fairlead_cli.kubeconfigs.admin_recovery import save_after_login
 from fairlead_cli.local_state import contexts
 from fairlead_cli.system.browser import has_display
 from fairlead_wire.errors import Exists, Invalid, Missing, Refused, Unreachable
@@ -94,7 +95,8 @@ def login(
     The command saves the connection as a context and makes it the current context.
 
     With an invitation from `fairlead user invite`, paste it at the prompt or pipe it to stdin. Your client certificate
-    is valid for 30 days and is renewed automatically when you use it.
+    is valid for 30 days and is renewed automatically when you use it. A fleet admin also receives the encryption key
+    and an emergency kubeconfig, which `fairlead restore --lost` requires.
 
     With single sign-on, pass the login address the first time. When your session expires, run `fairlead login` without
     arguments to log in to the same context again.
@@ -116,6 +118,7 @@ def login(
         new_context = _log_in_with_invitation(text, name, force)
     contexts.save(new_context)
     contexts.use(new_context.name)
+    save_after_login(new_context)
     _print_login(new_context, output)
 
 

@@ -408,6 +408,8 @@ def _list_revocation_notes(response: pb.RevokePersonResponse, name: str, program
     yield f"Short-lived Kubernetes credentials of {name} expire within {response.credential_ttl_seconds // 60} minutes."
     if response.valid_kubeconfigs:
         yield format_remaining_kubeconfigs(response.valid_kubeconfigs, name, program)
+    if can_be_admin and not response.person.clusters:
+        yield f"If {name} has the encryption key, {name} can still decrypt any backup of the fleet that they obtain."
     if can_be_admin:
         yield (
             "Kubeconfigs from older Fairlead versions, and credentials that the user created inside a cluster, also "

@@ -92,11 +92,12 @@ class TakeoverPlanner:
 
     def _add_saved_key(self) -> None:
         if _KEY_OPTIONS.isdisjoint(self.options):
-            path = recovery_files.get_recovery_directory(self.server.facts.node_fleet) / "seal.key"
+            path = recovery_files.get_key_path(self.server.facts.node_fleet)
             if not path.is_file():
                 raise Missing(
                     f"The fleet's encryption key is not at {path}. Nothing was changed.",
-                    "Run the command on the machine that ran `fairlead install`, or pass a copy with --key-file.",
+                    "Pass a copy with --key-file. Or run the command on a machine on which a fleet admin has run "
+                    "`fairlead install` or `fairlead login`.",
                 )
             self.options = [*self.options, "--key-file", str(path)]
         parse_command(["take-over", *self.options])  # report a missing file before the prompt

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 from fairlead.api.v1 import backups_pb2, backups_pb2_grpc
@@ -17,6 +18,7 @@ from fairlead_controller.store.port import Repositories
 from fairlead_controller.wiring.ports import ControllerBackups
 from fairlead_wire.errors import Refused
 from fairlead_wire.security.s3_credentials import S3Credentials
+from fairlead_wire.util.atomic_files import read_or_empty
 
 
 class BackupService(backups_pb2_grpc.BackupServiceServicer):
@@ -88,6 +90,20 @@ class BackupService(backups_pb2_grpc.BackupServiceServicer):
             ),
         )
         return backups_pb2.CreateControllerBackupResponse(backup=_build_backup_message(backup))
+
+    async def ExportEncryptionKey(
+        self, request: backups_pb2.ExportEncryptionKeyRequest, context: Any
+    ) -> backups_pb2.ExportEncryptionKeyResponse:
+        """Return the key file in the data directory. A key that the user keeps elsewhere never leaves the server."""
+        path = self._deps.key_file
+        content = await asyncio.to_thread(read_or_empty, path) if path else b""
+        if content:
+            now = self._deps.clock.now()
+            message = "Exported the encryption key."
+            await mutations.commit_change(
+                self._deps, lambda stored: mutations.record_event(stored, now, "encryption-key-exported", message)
+            )
+        return backups_pb2.ExportEncryptionKeyResponse(key_file=content)
 
     def _require_backups(self) -> ControllerBackups:
         if self._deps.controller_backups is None:

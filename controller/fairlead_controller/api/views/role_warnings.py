@@ -19,6 +19,6 @@ def list_role_warnings(grantee: str, role: str, clusters: Sequence[str]) -> Iter
         )
     elif role == Role.ADMIN:
         yield (
-            f"Warning: As an admin, {grantee} has root access to all nodes, and can create access that "
-            "`fairlead user revoke` does not remove."
+            f"Warning: As an admin, {grantee} has root access to all nodes, and can obtain the encryption key and "
+            "other access that `fairlead user revoke` does not remove."
         )

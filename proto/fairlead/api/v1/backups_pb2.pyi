@@ -379,3 +379,42 @@ class CreateControllerBackupResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CreateControllerBackupResponse: _TypeAlias = CreateControllerBackupResponse  # noqa: Y015
+
+@_typing.final
+class ExportEncryptionKeyRequest(_message.Message):
+    """Request message for `BackupService.ExportEncryptionKey`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ExportEncryptionKeyRequest: _TypeAlias = ExportEncryptionKeyRequest  # noqa: Y015
+
+@_typing.final
+class ExportEncryptionKeyResponse(_message.Message):
+    """Response message for `BackupService.ExportEncryptionKey`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FILE_FIELD_NUMBER: _builtins.int
+    key_file: _builtins.bytes
+    """The content of `seal.key`. Empty if the controller's data directory does not have that file, as with a passphrase."""
+    def __init__(
+        self,
+        *,
+        key_file: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key_file", b"key_file"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ExportEncryptionKeyResponse: _TypeAlias = ExportEncryptionKeyResponse  # noqa: Y015

@@ -55,6 +55,11 @@ class BackupServiceStub:
                 request_serializer=fairlead_dot_api_dot_v1_dot_backups__pb2.CreateControllerBackupRequest.SerializeToString,
                 response_deserializer=fairlead_dot_api_dot_v1_dot_backups__pb2.CreateControllerBackupResponse.FromString,
                 _registered_method=True)
+        self.ExportEncryptionKey = channel.unary_unary(
+                '/fairlead.api.v1.BackupService/ExportEncryptionKey',
+                request_serializer=fairlead_dot_api_dot_v1_dot_backups__pb2.ExportEncryptionKeyRequest.SerializeToString,
+                response_deserializer=fairlead_dot_api_dot_v1_dot_backups__pb2.ExportEncryptionKeyResponse.FromString,
+                _registered_method=True)
 
 
 class BackupServiceServicer:
@@ -89,6 +94,13 @@ class BackupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ExportEncryptionKey(self, request, context):
+        """Returns the encryption key, which a takeover requires, and which decrypts every backup of the fleet.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BackupServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -111,6 +123,11 @@ def add_BackupServiceServicer_to_server(servicer, server):
                     servicer.CreateControllerBackup,
                     request_deserializer=fairlead_dot_api_dot_v1_dot_backups__pb2.CreateControllerBackupRequest.FromString,
                     response_serializer=fairlead_dot_api_dot_v1_dot_backups__pb2.CreateControllerBackupResponse.SerializeToString,
+            ),
+            'ExportEncryptionKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExportEncryptionKey,
+                    request_deserializer=fairlead_dot_api_dot_v1_dot_backups__pb2.ExportEncryptionKeyRequest.FromString,
+                    response_serializer=fairlead_dot_api_dot_v1_dot_backups__pb2.ExportEncryptionKeyResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -222,6 +239,33 @@ class BackupService:
             '/fairlead.api.v1.BackupService/CreateControllerBackup',
             fairlead_dot_api_dot_v1_dot_backups__pb2.CreateControllerBackupRequest.SerializeToString,
             fairlead_dot_api_dot_v1_dot_backups__pb2.CreateControllerBackupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExportEncryptionKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fairlead.api.v1.BackupService/ExportEncryptionKey',
+            fairlead_dot_api_dot_v1_dot_backups__pb2.ExportEncryptionKeyRequest.SerializeToString,
+            fairlead_dot_api_dot_v1_dot_backups__pb2.ExportEncryptionKeyResponse.FromString,
             options,
             channel_credentials,
             insecure,

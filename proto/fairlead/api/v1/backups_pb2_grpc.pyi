@@ -41,6 +41,8 @@ class BackupServiceStub:
     """Stops using S3 storage and deletes its credentials. Nothing in the bucket is deleted."""
     CreateControllerBackup: _grpc.UnaryUnaryMultiCallable[_backups_pb2.CreateControllerBackupRequest, _backups_pb2.CreateControllerBackupResponse]
     """Uploads a backup of the controller, and returns when the upload is complete."""
+    ExportEncryptionKey: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ExportEncryptionKeyRequest, _backups_pb2.ExportEncryptionKeyResponse]
+    """Returns the encryption key, which a takeover requires, and which decrypts every backup of the fleet."""
 
 @_typing.type_check_only
 class BackupServiceAsyncStub(BackupServiceStub):
@@ -55,6 +57,8 @@ class BackupServiceAsyncStub(BackupServiceStub):
     """Stops using S3 storage and deletes its credentials. Nothing in the bucket is deleted."""
     CreateControllerBackup: _aio.UnaryUnaryMultiCallable[_backups_pb2.CreateControllerBackupRequest, _backups_pb2.CreateControllerBackupResponse]  # type: ignore[assignment]
     """Uploads a backup of the controller, and returns when the upload is complete."""
+    ExportEncryptionKey: _aio.UnaryUnaryMultiCallable[_backups_pb2.ExportEncryptionKeyRequest, _backups_pb2.ExportEncryptionKeyResponse]  # type: ignore[assignment]
+    """Returns the encryption key, which a takeover requires, and which decrypts every backup of the fleet."""
 
 class BackupServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages the fleet's S3-compatible storage and backs up the controller to it."""
@@ -90,5 +94,13 @@ class BackupServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.CreateControllerBackupResponse, _abc.Awaitable[_backups_pb2.CreateControllerBackupResponse]]:
         """Uploads a backup of the controller, and returns when the upload is complete."""
+
+    @_abc_1.abstractmethod
+    def ExportEncryptionKey(
+        self,
+        request: _backups_pb2.ExportEncryptionKeyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backups_pb2.ExportEncryptionKeyResponse, _abc.Awaitable[_backups_pb2.ExportEncryptionKeyResponse]]:
+        """Returns the encryption key, which a takeover requires, and which decrypts every backup of the fleet."""
 
 def add_BackupServiceServicer_to_server(servicer: BackupServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

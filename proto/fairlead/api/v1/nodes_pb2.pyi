@@ -744,22 +744,28 @@ class ForgetNodeRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    IS_STOPPED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The resource name of the node, in the format `nodes/NAME`."""
     id: _builtins.str
     """The expected `Node.id`, which prevents acting on a newer node with the same name. Empty to skip this check."""
     validate_only: _builtins.bool
     """Whether to perform a dry run, which returns the consequences or the error and changes nothing."""
+    is_stopped: _builtins.bool
+    """Whether the caller has verified that the server has stopped. A controller that has just started then does not wait
+    for the node's agent to reconnect. A connected node is still refused.
+    """
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         id: _builtins.str = ...,
         validate_only: _builtins.bool = ...,
+        is_stopped: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_stopped", b"is_stopped", "name", b"name", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
