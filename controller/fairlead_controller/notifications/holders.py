@@ -62,6 +62,8 @@ class Fleet:
     """What the loss of the controller's server means for the DNS records."""
     volumes: str = ""
     """A sentence about the local volumes on the controller's server."""
+    sites: Sequence[str] = ()
+    """The hostnames of the sites that probably fail with the controller's server."""
 
     @property
     def own_name(self) -> str:
@@ -166,7 +168,7 @@ def _build_alarm(
     settings: NotificationSettings, fleet: Fleet, preceding: Sequence[Node], is_planned: bool
 ) -> pb.ControllerAlarm:
     key = _build_loss_key(CONTROLLER_UNREACHABLE, fleet.own_name, fleet)
-    summary, body = describe_controller_loss(key.node, fleet.dns_advice, fleet.volumes)
+    summary, body = describe_controller_loss(key.node, fleet.dns_advice, fleet.volumes, fleet.sites)
     return pb.ControllerAlarm(
         destinations=[pb.AlarmDestination(name=item.name, url=item.url) for item in settings.fleet_receivers],
         image=CONTROLLER_IMAGE,

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -35,7 +35,7 @@ from fairlead_controller.model.notifications import (
     Topic,
 )
 from fairlead_controller.notifications.decisions.alerts import open_alerts, update_alerts
-from fairlead_controller.notifications.decisions.findings import ClusterInputs, collect_findings
+from fairlead_controller.notifications.decisions.findings import ClusterInputs, collect_findings, list_dependent_sites
 from fairlead_controller.notifications.decisions.maintenance import Maintenance, find_maintenance
 from fairlead_controller.notifications.decisions.messages import Update, build_delivery
 from fairlead_controller.notifications.decisions.records import convert_incidents, split_alerts
@@ -57,9 +57,9 @@ from fairlead_controller.notifications.decisions.updates import (
 from fairlead_controller.notifications.delivery import deliver, record_outcomes
 from fairlead_controller.notifications.holders import Fleet, HolderAlarms
 from fairlead_controller.plan.operations.restore.progress import is_running
-from fairlead_controller.plan.status.checks import get_tier
+from fairlead_controller.plan.status.checks import NODE_UNREACHABLE, get_tier
 from fairlead_controller.plan.status.dns_concerns import list_hostnames, predict_dns_change
-from fairlead_controller.plan.status.volumes_at_risk import describe_volumes_at_risk, list_volumes_at_risk
+from fairlead_controller.plan.status.volumes_at_risk import VolumeAtRisk, describe_volumes_at_risk, list_volumes_at_risk
 from fairlead_controller.store.errors import StorageFault
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.notifications import Outcome
@@ -222,10 +222,25 @@ class Notifier:
             return state
         is_planned = stored.fleet.own_name in stored.maintenance.nodes | self._timers.maintenance.nodes
         fleet = stored.fleet
-        if self._get_volumes and (cluster := fleet.clusters.get(fleet.own_name)):
-            volumes = list_volumes_at_risk(await self._get_volumes(cluster), {fleet.own_name})
-            fleet = replace(fleet, volumes=describe_volumes_at_risk(volumes))
+        if cluster := fleet.clusters.get(fleet.own_name):
+            volumes, sites = await self._assess_loss(cluster, {fleet.own_name})
+            fleet = replace(fleet, volumes=describe_volumes_at_risk(volumes), sites=sites)
         return await self.alarms.exchange(state, stored.settings, fleet, is_planned)
+
+    async def _assess_loss(self, cluster: str, nodes: Collection[str]) -> tuple[Sequence[VolumeAtRisk], list[str]]:
+        """Return the volumes of these nodes, and the sites that probably fail without the nodes."""
+        volumes = list_volumes_at_risk(await self._get_volumes(cluster), nodes) if self._get_volumes else ()
+        return volumes, list_dependent_sites(self._get_applications(cluster), nodes, [item.claim for item in volumes])
+
+    async def _list_dependent_sites(self, update: Update) -> list[str]:
+        """Return the sites that probably fail with the unreachable nodes in an update's news."""
+        present = self._timers.findings.present
+        keys = [alert.key for alert in update.news if alert.key.code == NODE_UNREACHABLE and alert.key in present]
+        sites = []
+        for cluster in sorted({key.cluster for key in keys} - {""}):
+            _, names = await self._assess_loss(cluster, {key.node for key in keys})
+            sites += names
+        return sites
 
     async def _save(
         self, previous: NotificationState, state: NotificationState, is_outdated: bool
@@ -280,9 +295,12 @@ class Notifier:
 
     async def _send(self, updates: Sequence[Update], fleet_id: str) -> list[Update]:
         """Send the updates, record the attempts, and return the updates that have arrived."""
+        present = self._timers.findings.present
+        deliveries = [
+            build_delivery(update, present, fleet_id, await self._list_dependent_sites(update)) for update in updates
+        ]
         if self._require_lease:
             self._require_lease()
-        deliveries = [build_delivery(update, self._timers.findings.present, fleet_id) for update in updates]
         results = list(zip(updates, await deliver(deliveries), strict=True))
         for update, outcome in results:
             self._record_attempt(update, outcome)

@@ -94,7 +94,10 @@ class SiteAssessor:
         nodes = self._list_nodes(links) if ready <= MAX_LOCATED_PODS else ()
         colocated = min(map(str, sole & self._colocated), default="")
         unprobed = min((str(key) for link in links for key in link.backend.unprobed_workloads), default="")
-        return replace(report, colocated_workload=colocated, nodes=nodes, unprobed_workload=unprobed)
+        namespaces = tuple(sorted({link.route.key[0] for link in links}))
+        return replace(
+            report, colocated_workload=colocated, nodes=nodes, unprobed_workload=unprobed, namespaces=namespaces
+        )
 
     def _list_nodes(self, links: Sequence[_Link]) -> tuple[str, ...]:
         return tuple(sorted({self._pod_nodes[pod] for link in links for pod in link.backend.ready_pods}))

@@ -144,6 +144,7 @@ class AppReport:
     colocated_workload: str = ""
     nodes: tuple[str, ...] = ()
     unprobed_workload: str = ""
+    namespaces: tuple[str, ...] = ()
 
     @property
     def awaits_first_pod(self) -> bool:

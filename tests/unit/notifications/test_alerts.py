@@ -1,16 +1,21 @@
 """Which messages a sequence of concerns causes."""
 
 from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from fairlead_controller.model.activity import Activity, ActivityKind
+from fairlead_controller.model.backups.volumes import Volume, VolumeInventory
 from fairlead_controller.model.concern import Concern
 from fairlead_controller.model.notifications import Alert, ConcernKey, Incident, NotificationState, Silence, Tier
+from fairlead_controller.notifications import notifier
 from fairlead_controller.notifications.decisions.maintenance import Maintenance, find_maintenance
 from fairlead_controller.notifications.decisions.records import adopt_alert
+from fairlead_controller.notifications.holders import HolderAlarms
 from fairlead_testing.notified_fleet import NotifiedFleet, build_concern, build_site
 from fairlead_wire.protocol.applications import ApplicationReport, AppState, TenantReport
+from fairlead_wire.protocol.facts import Capability
 from fairlead_wire.protocol.notifications import MessageKind, Outcome
 
 HOUR = 3_600
@@ -80,6 +85,50 @@ async def test_a_site_whose_pods_were_on_the_lost_servers_is_named_although_the_
     fleet.read_failures = 1
     assert await fleet.run(600, SERVER, OTHER_SERVER, QUORUM, stranded, surviving) == ["Failure"]
     assert (SITE.name in fleet.messages[0].title, BLOG.name in fleet.messages[0].text) == (True, False)
+
+
+async def test_the_first_message_about_a_server_names_the_sites_that_need_its_volumes(fleet):
+    volume = Volume("shop/db", "pvc-1", "web-2", "/volumes/db")
+    fleet.notifier._get_volumes = AsyncMock(return_value=VolumeInventory((volume,)))
+    shop = replace(SITE, state=AppState.UP, ready_pods=2, nodes=("web-1", "web-3"), namespaces=("shop",))
+    blog = replace(shop, name=BLOG.name, namespaces=("blog",))
+    stopped = replace(shop, name="old.example.com", state=AppState.STOPPED)
+    single = replace(blog, name="wiki.example.com", nodes=("web-2",))
+    assert await fleet.run(600, SERVER, shop, blog, stopped, single) == ["Failure"]
+    assert [site.name in fleet.messages[0].title for site in (shop, single, blog, stopped)] == [True] * 2 + [False] * 2
+
+
+@pytest.mark.parametrize(
+    ("earlier", "step"),
+    [(SERVER, "node-unreachable"), (BLOG, "crash-loop"), (replace(SERVER, cluster="staging"), "crash-loop")],
+)
+async def test_the_next_step_follows_the_oldest_open_cause(fleet, earlier, step):
+    await fleet.run(360, earlier)
+    assert await fleet.run(310, earlier, SITE) == ["Failure"]
+    assert (f"Next step: Fix {step}." in fleet.messages[1].body, SITE.name in fleet.messages[1].title) == (True, True)
+
+
+async def test_the_holders_know_the_sites_that_fail_with_the_controllers_server(fleet, monkeypatch):
+    own = Mock(id="id-1", revoked=False)
+    own.name = "web-1"
+    holder = Mock(id="id-2", address="192.0.2.2", facts=Mock(capabilities=[Capability.CONTROLLER_ALARM]))
+    fleet._repositories.nodes.all = lambda: [own]
+    fleet._repositories.claims.all = lambda: [Mock(node_id=own.id, cluster="prod")]
+    fleet._repositories.dns_failovers = Mock()
+    own.facts.capabilities = ()
+    monkeypatch.setattr(notifier, "find_own_node", lambda _: own)
+    monkeypatch.setattr(notifier, "predict_dns_change", lambda *_: "")
+    sessions = Mock(get_connected_ids=lambda: {holder.id}, get_reachable_ids=set)
+    images = Mock(holders=[holder], choose_missing_holders=AsyncMock(), list_missing_images=list)
+    fleet.notifier.alarms = alarms = HolderAlarms(sessions, None, images)
+    fleet.notifier._uses_holders = True
+    volume = Volume("shop/db", "pvc-1", own.name, "/volumes/db")
+    fleet.notifier._get_volumes = AsyncMock(return_value=VolumeInventory((volume,)))
+    shops = [replace(SITE, name=f"{n}.example.com", state=AppState.UP, namespaces=("shop",)) for n in range(30)]
+    await fleet.run(10, *shops, replace(BLOG, state=AppState.UP))
+    alarm = alarms._latest[holder.id].alarm
+    assert all(text in alarm.title for text in ("30 sites", shops[0].name, own.name))
+    assert (len(alarm.title) < 250, shops[-1].name in alarm.body, BLOG.name in alarm.body) == (True, True, False)
 
 
 async def test_a_cordon_does_not_explain_the_loss_of_another_etcd_member(fleet):

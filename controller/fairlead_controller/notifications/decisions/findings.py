@@ -19,7 +19,7 @@ from fairlead_controller.plan.status.checks import (
     get_tier,
 )
 from fairlead_controller.plan.status.visitor_concerns import CRON_JOB_FAILED, SITE_ERRORS
-from fairlead_wire.protocol.applications import ApplicationReport, TenantReport
+from fairlead_wire.protocol.applications import ANY_HOST, ApplicationReport, AppReport, AppState, TenantReport
 
 _BACKUP_CODE = "volume-not-backed-up"
 _VOLUME_CODES = frozenset({_BACKUP_CODE, "volume-missing", "volume-operation-unfinished"})
@@ -102,6 +102,22 @@ def collect_findings(concerns: Iterable[Concern], clusters: Sequence[ClusterInpu
     unchecked = {check for cluster in clusters for check in _list_unchecked(cluster)}
     unconfirmed = {key: concern for key, concern in starting.items() if key not in present}
     return Findings(present | unconfirmed, unconfirmed.keys(), unchecked, explained)
+
+
+def list_dependent_sites(applications: ApplicationStatus, nodes: Collection[str], claims: Iterable[str]) -> list[str]:
+    """Return the sites that probably fail with these nodes, which store the volumes of `claims`.
+
+    A site's own pods can stay ready while its database is down, so any volume in the site's namespace counts.
+    """
+    namespaces = {claim.partition("/")[0] for claim in claims}
+
+    def is_dependent(site: AppReport) -> bool:
+        has_no_other_pod = bool(site.nodes) and all(node in nodes for node in site.nodes)
+        return has_no_other_pod or not namespaces.isdisjoint(site.namespaces)
+
+    sites = applications.report.sites if applications.report else ()
+    running = (site for site in sites if site.state is not AppState.STOPPED and site.name != ANY_HOST)
+    return sorted(site.name for site in filter(is_dependent, running))
 
 
 def _assign_keys(

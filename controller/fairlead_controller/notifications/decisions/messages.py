@@ -1,7 +1,7 @@
 """Writes the title and the body of each notification.
 
-The title has the down sites, a lost quorum and the likely cause. The body explains the likely cause among the news, and
-lists everything else. New alerts come first in each list, because long lists are cut.
+The title has the down sites, a lost quorum and the likely cause. The body explains the most serious news, names the
+next step for its likely cause, and lists everything else. New alerts come first, because long lists are cut.
 """
 
 from __future__ import annotations
@@ -51,19 +51,22 @@ class Update:
         return max(alert.changed_at for alert in (*self.news, *self.ended))
 
 
-def build_delivery(update: Update, present: Present, fleet_id: str) -> Delivery:
-    """Return the message for an update. `present` has the current text of the concerns."""
+def build_delivery(update: Update, present: Present, fleet_id: str, dependent_sites: Sequence[str] = ()) -> Delivery:
+    """Return the message for an update. `present` has the current text of the concerns.
+
+    `dependent_sites` probably fail with a server in the news, although they may have no alert yet.
+    """
     label, kind = _choose_label(update)
     if update.news:
         current = [alert for alert in update.known if alert.key in present or not alert.is_flapping]
         titled = [*update.news, *current] if update.topic is Topic.FAILURE else update.news
-        paragraphs = [*_explain_news(update, present), *_format_list("Ended:", update.ended, {})]
+        paragraphs = [*_explain_news(update, present, dependent_sites), *_format_list("Ended:", update.ended, {})]
     else:
         titled = update.ended
         paragraphs = [*_describe_ends(update), *_format_list("Still open:", update.known, present)]
     clusters = {alert.key.cluster for alert in titled} - {""}
     source = update.destination.tenant or (clusters.pop() if len(clusters) == 1 else "")
-    title = format_title(label, source, _format_headline(titled, present if update.news else {}))
+    title = format_title(label, source, _format_headline(titled, present if update.news else {}, dependent_sites))
     # A paging service has one alert for each topic, which only the last resolution closes.
     leaves_open = kind is MessageKind.RESOLVED and bool(update.known)
     alert_id = "" if leaves_open else format_alert_id(fleet_id, update.destination.tenant, update.topic)
@@ -85,9 +88,12 @@ def _choose_label(update: Update) -> tuple[str, MessageKind]:
     return "Still failing" if is_reminder else label, kind
 
 
-def _format_headline(alerts: Sequence[Alert], present: Present) -> str:
+def _format_headline(alerts: Sequence[Alert], present: Present, dependent_sites: Sequence[str]) -> str:
     sites = list(filter(_is_site, alerts))
     parts = [_describe_sites(sites, present, MAX_TITLE_NAMES_LENGTH)] if sites else []
+    confirmed = [alert.key.subject for alert in sites]
+    if not set(dependent_sites).issubset(confirmed):
+        parts = [_describe_dependent_sites([*dict.fromkeys((*confirmed, *dependent_sites))], MAX_TITLE_NAMES_LENGTH)]
     if others := [alert for alert in alerts if not _is_site(alert)]:
         cause = _find_cause(others)
         if cause.key.code != QUORUM_LOST and any(alert.key.code == QUORUM_LOST for alert in others):
@@ -96,10 +102,15 @@ def _format_headline(alerts: Sequence[Alert], present: Present) -> str:
     return "; ".join(part.removesuffix(".") for part in parts)
 
 
-def _explain_news(update: Update, present: Present) -> Iterator[str]:
+def _explain_news(update: Update, present: Present, dependent_sites: Sequence[str]) -> Iterator[str]:
     lead = _find_cause([alert for alert in update.news if alert.key in present] or update.news)
     concern = present.get(lead.key) or Concern((), "", lead.summary)
     yield _shorten(f"{concern.reason} {concern.cause}", MAX_CAUSE_LENGTH)
+    if dependent_sites:
+        yield _describe_dependent_sites(dependent_sites, MAX_BODY_NAMES_LENGTH)
+    if earlier := _find_earlier_cause(lead, [alert for alert in update.known if alert.key in present]):
+        concern = present[earlier.key]
+        yield f"The likely cause is an earlier failure: {summarize_concern(concern)}"
     yield f"Next step: {_shorten(concern.cure or 'Run `fairlead why`.', MAX_STEP_LENGTH)}"
     if any(alert.is_flapping for alert in update.news):
         yield FLAPPING_NOTE
@@ -153,6 +164,12 @@ def _describe_sites(sites: Sequence[Alert], present: Present, length: int) -> st
     return f"{len(names)} sites are {state}: {_join_within(names, length)}."
 
 
+def _describe_dependent_sites(names: Sequence[str], length: int) -> str:
+    if len(names) == 1:
+        return f"Site {names[0]} is probably down."
+    return f"{len(names)} sites are probably down: {_join_within(names, length)}."
+
+
 def _join_within(names: Sequence[str], length: int) -> str:
     """Join the first name and as many others as fit, and count the rest."""
     listed = names[0]
@@ -172,6 +189,14 @@ def _find_cause(alerts: Sequence[Alert]) -> Alert:
     return max(alerts, key=lambda alert: alert.tier)
 
 
+def _find_earlier_cause(lead: Alert, known: Sequence[Alert]) -> Alert | None:
+    """Return the oldest open failure of the same cluster, or of one of its servers, that can explain a new alert."""
+    if not lead.tier.is_failure:
+        return None
+    causes = [item for item in known if item.tier > max(lead.tier, Tier.SITE) and item.key.cluster == lead.key.cluster]
+    return min(causes, key=lambda alert: (-alert.tier, alert.opened_at), default=None)
+
+
 def _summarize(alert: Alert, present: Present) -> str:
     return summarize_concern(present[alert.key]) if alert.key in present else alert.summary
 
@@ -182,18 +207,28 @@ def build_test_delivery(name: str, url: str) -> Delivery:
     return Delivery(url, MessageKind.INFO, format_title("Test", "", "Notifications work."), body)
 
 
-def describe_controller_loss(node: str, dns_advice: str = "", volumes: str = "") -> tuple[str, str]:
-    """Return the summary and the body that the holders send. `node` shares the controller's server, or is empty."""
+def describe_controller_loss(
+    node: str, dns_advice: str = "", volumes: str = "", sites: Sequence[str] = ()
+) -> tuple[str, str]:
+    """Return the summary and the body that the holders send.
+
+    `node` shares the controller's server, or is empty. `sites` probably fail with that server.
+    """
     summary = f"The controller on {node} is unreachable." if node else "The controller is unreachable."
     command = f"fairlead restore --lost {node}" if node else "fairlead restore"
+    effect = "Clusters keep running on the other servers, but Fairlead cannot monitor, change or back up them."
+    if sites:
+        effect = f"{_describe_dependent_sites(sites, MAX_BODY_NAMES_LENGTH)} Fairlead cannot monitor or repair them."
     body = (
-        f"{summary} Clusters keep running on the other servers, but Fairlead cannot monitor, change or back up them."
+        f"{summary} {effect}"
         f"{volumes and ' '}{_shorten(volumes, MAX_CAUSE_LENGTH)}"
         "\n\nNext step: Check that the server is running, then run `docker logs fairlead-controller` on it. If the "
         f"server is permanently lost, run `{command}`."
         f"{dns_advice and ' '}{dns_advice}"
         "\n\nCode: controller-unreachable"
     )
+    if sites:
+        summary = f"{_describe_dependent_sites(sites, MAX_TITLE_NAMES_LENGTH).removesuffix('.')}; {summary}"
     return summary, body
 
 

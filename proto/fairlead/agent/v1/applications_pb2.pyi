@@ -505,6 +505,7 @@ class AppReport(_message.Message):
     COLOCATED_WORKLOAD_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     UNPROBED_WORKLOAD_FIELD_NUMBER: _builtins.int
+    NAMESPACES_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """`Site`, `Service`, or the kind of the workload."""
     name: _builtins.str
@@ -537,6 +538,10 @@ class AppReport(_message.Message):
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The nodes of a site's ready pods. Empty if there are more than five pods."""
 
+    @_builtins.property
+    def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The namespaces of a site's routes."""
+
     def __init__(
         self,
         *,
@@ -552,10 +557,11 @@ class AppReport(_message.Message):
         colocated_workload: _builtins.str = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
         unprobed_workload: _builtins.str = ...,
+        namespaces: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["diagnosis", b"diagnosis", "traffic", b"traffic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "colocated_workload", b"colocated_workload", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "nodes", b"nodes", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state", "traffic", b"traffic", "unprobed_workload", b"unprobed_workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_expires_at", b"certificate_expires_at", "colocated_workload", b"colocated_workload", "desired_pods", b"desired_pods", "diagnosis", b"diagnosis", "kind", b"kind", "name", b"name", "namespaces", b"namespaces", "nodes", b"nodes", "notes", b"notes", "ready_pods", b"ready_pods", "state", b"state", "traffic", b"traffic", "unprobed_workload", b"unprobed_workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
