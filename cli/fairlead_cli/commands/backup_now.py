@@ -25,6 +25,7 @@ from fairlead_cli.framework.options import DryRunFlag, YesFlag, format_examples,
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_document
 from fairlead_cli.framework.prompts import confirm_on_terminal
 from fairlead_cli.recovery.backup_coverage import S3_OPTIONS, may_have_volumes
+from fairlead_cli.recovery.volume_listing import list_volumes
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.snapshots import format_places
 from fairlead_wire.display.formatting import format_duration, get_short_name
@@ -92,8 +93,8 @@ def back_up_now(
     """Back up every cluster, its volumes and the controller now.
 
     Creates and verifies an etcd snapshot of each cluster, backs up all volumes that are not excluded, and uploads a
-    backup of the controller. The command returns when everything is in S3. Without S3 storage, it creates only the
-    snapshots.
+    backup of the controller. The command returns when everything is in S3. Without S3 storage, it creates the
+    snapshots and copies the volumes. Both then stay on the fleet's own servers.
 
     Pods that write to a volume are frozen briefly, unless they have a pre-backup command. On a terminal, the command
     therefore prompts first.
@@ -108,7 +109,7 @@ def back_up_now(
     if dry_run:
         planned = [part for part, _ in plan]
         exit_with_preview(output, _convert_parts(settings, planned), *map(_format_part, planned))
-    if settings.HasField("s3") and any(map(may_have_volumes, clusters)):
+    if any(map(may_have_volumes, clusters)):
         confirm_on_terminal("Pods that write to a volume are frozen briefly. Back up everything now?", yes)
     parts = []
     try:
@@ -156,12 +157,9 @@ def _plan_parts(
         if has_s3:
             message = "Back up all volumes that are not excluded. Pods that write to them are frozen briefly."
             yield Part("volumes", name, State.PLANNED, message), partial(_back_up_volumes, run, name)
-        elif may_have_volumes(cluster):
-            command = f"{run.program} volume backup --all --copy --cluster {name}"
-            message = (
-                f"Not backed up off-site, which requires S3 storage. To copy them to other servers, run `{command}`."
-            )
-            yield Part("volumes", name, State.NOT_COVERED, message), None
+        else:
+            message = "Copy the local volumes to the fleet's own servers. Pods that write to them are frozen briefly."
+            yield Part("volumes", name, State.PLANNED, message), partial(_copy_volumes, run, name)
     if has_s3:
         yield Part("controller", "", State.PLANNED, "Upload a backup."), partial(_back_up_controller, run)
     else:
@@ -257,19 +255,39 @@ def _is_in_s3(snapshot: snapshots_pb2.Snapshot) -> bool:
 
 def _back_up_volumes(run: OperationRun, cluster: str) -> Outcome:
     print_err(f"Backing up the volumes of cluster {cluster}.")
-    request = volumes_pb2.BackUpVolumesRequest(cluster=f"clusters/{cluster}", all_volumes=True)
-    change = send_request(run, request).change
-    for warning in change.warnings:
-        print_err(f"Warning: {warning}")
-    operations = follow_operations(run, cluster, change.operations)
-    check_change(volumes_pb2.VolumeChange(operations=operations, skipped=change.skipped), "")
-    claims = [item.claim for item in operations]
+    change = _run_volume_backups(run, cluster, is_copy=False)
+    claims = [item.claim for item in change.operations]
     if not (claims or change.skipped or change.notes):
         return Outcome("The cluster has no volumes.", [])
     lines = [f"{len(claims)} backed up to S3 and verified." if claims else "No volume was backed up."]
     if change.skipped:
         lines.append(f"Excluded: {', '.join(item.claim for item in change.skipped)}.")
     return Outcome(" ".join((*lines, *change.notes)), claims, State.SUCCEEDED if claims else State.NOT_COVERED)
+
+
+def _copy_volumes(run: OperationRun, cluster: str) -> Outcome:
+    print_err(f"Copying the volumes of cluster {cluster}.")
+    change = _run_volume_backups(run, cluster, is_copy=True)
+    claims = [item.claim for item in change.operations]
+    volumes = run_with_client(run.context, lambda client: list_volumes(client, cluster)).volumes
+    omitted = [item.claim for item in volumes if not item.missing_claim and item.claim not in claims]
+    if not (claims or omitted or change.notes):
+        return Outcome("The cluster has no volumes.", [])
+    lines = [f"{len(claims)} copied to the fleet's own servers and verified." if claims else "No volume was copied."]
+    if omitted:
+        lines.append(f"Shared, or excluded from copies: {', '.join(omitted)}.")
+    return Outcome(" ".join((*lines, *change.notes)), claims, State.SUCCEEDED if claims else State.NOT_COVERED)
+
+
+def _run_volume_backups(run: OperationRun, cluster: str, is_copy: bool) -> volumes_pb2.VolumeChange:
+    """Back up or copy all volumes. Raises `FairleadError` if one fails, or is skipped without being excluded."""
+    request = volumes_pb2.BackUpVolumesRequest(cluster=f"clusters/{cluster}", all_volumes=True, copy=is_copy)
+    change: volumes_pb2.VolumeChange = send_request(run, request).change
+    for warning in change.warnings:
+        print_err(f"Warning: {warning}")
+    operations = follow_operations(run, cluster, change.operations)
+    check_change(volumes_pb2.VolumeChange(operations=operations, skipped=change.skipped), "")
+    return change
 
 
 def _back_up_controller(run: OperationRun) -> Outcome:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from itertools import chain, repeat
 from unittest.mock import AsyncMock, Mock
 
@@ -12,7 +13,9 @@ import yaml
 from fairlead.api.v1 import clusters_pb2, concerns_pb2, snapshots_pb2, volumes_pb2
 from fairlead_cli.commands import backup_now, backups
 from fairlead_controller.model.backups.s3_settings import S3Settings
+from fairlead_controller.model.backups.volumes import CopyHolder
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
+from fairlead_controller.volumes.holders import CopyHolders
 from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
 from fairlead_testing.controller.volume_world import DATA, World
 from fairlead_wire.errors import FairleadError, Refused
@@ -31,7 +34,8 @@ def world(beside, monkeypatch, tmp_path):
 def agent(beside, fairlead, spec, monkeypatch):
     """The agent of a cluster that has snapshots, but no volumes."""
     monkeypatch.setattr(backup_now, "POLL_SECONDS", 0.01)
-    monkeypatch.setattr(backup_now, "_back_up_volumes", lambda *_: backup_now.Outcome("No volumes.", []))
+    for name in ("_back_up_volumes", "_copy_volumes"):
+        monkeypatch.setattr(backup_now, name, lambda *_: backup_now.Outcome("No volumes.", []))
     fake = beside.agent("lab-1")
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
     return beside.do(beside.keep(run_snapshot_agent(fake, is_current=True)))
@@ -84,9 +88,34 @@ def test_without_s3_a_snapshot_is_created(agent, fairlead):
     assert read_coverage(fairlead)["etcd"]["verified"]
 
 
-def test_without_s3_volumes_are_not_covered(world, fairlead):
-    fairlead("volume", "ls")
-    assert (back_up(fairlead)[1]["volumes"], world.list_operations()) == ("not-covered", [])
+@pytest.fixture
+def holders(monkeypatch):
+    """The nodes that can store copies."""
+    holders = [CopyHolder("lab-1", 1 << 40), CopyHolder("lab-2", 1 << 40)]
+    monkeypatch.setattr(CopyHolders, "describe", lambda *_: tuple(holders))
+    return holders
+
+
+@pytest.mark.parametrize("cause", ["no space", "damage"])
+def test_without_s3_a_volume_that_is_not_copied_is_a_failure(world, holders, fairlead, cause):
+    if cause == "no space":
+        holders[:] = [CopyHolder("lab-1"), CopyHolder("lab-2")]
+    else:
+        world.errors["verify"] = Refused("Damaged.")
+    code, states = back_up(fairlead)
+    assert (code, states["etcd"], states["volumes"]) == (1, "succeeded", "failed")
+
+
+def test_without_s3_a_shared_volume_is_not_covered(world, holders, fairlead):
+    world.volumes = [replace(DATA, node="")]
+    code, states = back_up(fairlead)
+    assert (code, states["volumes"]) == (0, "not-covered")
+
+
+def test_without_s3_volumes_are_copied_but_not_off_site(world, holders, fairlead):
+    code, states = back_up(fairlead)
+    assert (code, states["volumes"]) == (0, "succeeded")
+    assert [(item.claim, item.holder) for item in world.list_operations()] == [(DATA.claim, "lab-1")]
     assert list_gaps(fairlead)["volumes"] == ["no-s3", "volumes-not-scheduled", "volumes-excluded"]
 
 
@@ -193,7 +222,8 @@ def test_new_snapshot_is_verified(agent, fairlead, fault, expected):
     assert ("snapshot-unverified" in list_gaps(fairlead)["etcd"]) is bool(fault)
 
 
-def test_old_agent_leaves_the_snapshot_unverified(beside, fairlead, spec):
+def test_old_agent_leaves_the_snapshot_unverified(beside, fairlead, spec, monkeypatch):
+    monkeypatch.setattr(backup_now, "_copy_volumes", lambda *_: backup_now.Outcome("No volumes.", []))
     fake = beside.agent("lab-1")
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
     beside.do(beside.keep(run_snapshot_agent(fake)))
