@@ -93,7 +93,7 @@ class Reason(StrEnum):
     FREEZE_TOO_LONG = auto()
     """A backup would freeze a pod for longer than the spec or the pod's liveness probe allows."""
     VOLUME_IN_USE = auto()
-    """A pod that uses the volume must stop, but no workload controller would recreate it."""
+    """A release or a pod still needs the volume, or no workload controller would recreate a pod that must stop."""
     CONTROLLER_SERVING = auto()
     """A takeover was refused, because the fleet's controller still responds."""
     BACKUP_AMBIGUOUS = auto()

@@ -25,7 +25,7 @@ from fairlead_cli.deploy.history import History, find_projects
 from fairlead_cli.deploy.kubectl import open_exec_command, require_kubectl
 from fairlead_cli.deploy.lock import lock_project
 from fairlead_cli.deploy.logs import follow_logs, read_logs
-from fairlead_cli.deploy.projects import ProjectSummary, list_projects, remove_project
+from fairlead_cli.deploy.projects import ProjectSummary, list_projects, remove_project, remove_volumes
 from fairlead_cli.deploy.registry import ProjectRegistry
 from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
 from fairlead_cli.deploy.rollout import observe_settled
@@ -34,6 +34,7 @@ from fairlead_cli.deploy.translation.inputs import Inputs, check_source
 from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label, get_name, to_object_name
 from fairlead_cli.deploy.translation.translate import choose_namespace
 from fairlead_cli.deploy.volume_copy import VolumeCopy, require_known_volume
+from fairlead_cli.deploy.volume_removal import check_unused, describe_recovery, describe_rollbacks, list_restorable
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, YesOption, create_group_app, format_examples
 from fairlead_cli.framework.output import (
     ListFormat,
@@ -262,11 +263,21 @@ def copy(
     print_result(output, result, lambda: f"Copied {format_size(size) or '0 bytes'} to volume {namespace.name}/{claim}.")
 
 
-@app.command(epilog=format_examples("fairlead app rm shop", "fairlead app rm shop-pr-7 --volumes --yes"))
+@app.command(
+    epilog=format_examples(
+        "fairlead app rm shop",
+        "fairlead app rm shop-pr-7 --volumes --yes",
+        "fairlead app rm shop --volume old-db   # delete only this volume",
+    )
+)
 def rm(
     context: typer.Context,
     project: Annotated[str, typer.Argument(metavar="PROJECT", help="Name of the project.")],
     with_volumes: Annotated[bool, typer.Option("--volumes", help="Also delete the volumes with their data.")] = False,
+    only_volumes: Annotated[
+        list[str] | None,
+        typer.Option("--volume", metavar="NAME", help="Delete only this unused volume. Can be repeated."),
+    ] = None,
     cluster: ClusterOption = "",
     dry_run: DryRunFlag = False,
     yes: YesOption = "",
@@ -275,17 +286,27 @@ def rm(
     """Remove a project's services, hostnames, releases and images.
 
     The volumes stay unless you add --volumes, and the next release uses them again. The namespace also stays.
+    With --volume, the project keeps running. The copies of a deleted volume stay for 7 days, as disk space permits.
     """
+    if with_volumes and only_volumes:
+        raise Invalid(
+            "--volumes removes the project with all volumes, but --volume deletes only one volume.",
+            "Use only one of these options.",
+        )
     session, namespace = _open_project(context, project or "-", cluster)
     summary = next((item for item in list_projects(session) if item.name == namespace.name), None)
     if summary is None:
         raise _build_missing_error(namespace)
+    if only_volumes:
+        _remove_unused_volumes(session, summary, sorted(set(map(to_object_name, only_volumes))), dry_run, yes, output)
+        return
     deleted = summary.volumes if with_volumes else []
     kept = [] if with_volumes else summary.volumes
-    result = {"project": summary.name, "services": summary.services, "deleted_volumes": deleted, "kept_volumes": kept}
+    result, recovery = _describe_removal(session, summary, summary.services, deleted)
     parts = {"services": summary.services, "hostnames": summary.hostnames, "volumes with all their data": deleted}
     lines = [f"This will remove project {summary.name} and its history."]
     lines += (f"  It deletes these {noun}: {', '.join(names)}" for noun, names in parts.items() if names)
+    lines += recovery
     if dry_run:
         exit_with_preview(output, result, *lines)
     print_err("\n".join(lines))
@@ -297,7 +318,40 @@ def rm(
         except FairleadError as error:
             print_err(f"Warning: The project's images were kept. {error}")
     remark = f" Kept the volumes {', '.join(kept)}. To delete them, repeat the command with --volumes." if kept else ""
-    print_result(output, result, lambda: f"Removed project {summary.name}.{remark}")
+    print_result(output, result, lambda: "\n".join((f"Removed project {summary.name}.{remark}", *recovery)))
+
+
+def _remove_unused_volumes(
+    session: Session, summary: ProjectSummary, volumes: Sequence[str], dry_run: bool, yes: str, output: OutputFormat
+) -> None:
+    namespace = session.open_namespace(summary.name)
+    check_unused(namespace, volumes)
+    result, recovery = _describe_removal(session, summary, [], volumes)
+    subject = f"these volumes of project {summary.name} with all their data: {', '.join(volumes)}"
+    lines = [f"This will delete {subject}", *describe_rollbacks(namespace, volumes), *recovery]
+    if dry_run:
+        exit_with_preview(output, result, *lines)
+    print_err("\n".join(lines))
+    confirm_by_name("project", summary.name, yes, "deleted")
+    with lock_project(namespace, session.user) as locked:
+        check_unused(locked, volumes)  # A release can have started during the prompt.
+        remove_volumes(locked, volumes)
+    print_result(output, result, lambda: "\n".join((f"Deleted {subject}", *recovery)))
+
+
+def _describe_removal(
+    session: Session, summary: ProjectSummary, services: Sequence[str], volumes: Sequence[str]
+) -> tuple[dict[str, object], list[str]]:
+    """Return the JSON output of a removal, and the lines on restoring its volumes."""
+    restorable = list_restorable(session, summary.name, volumes)
+    result: dict[str, object] = {
+        "project": summary.name,
+        "services": services,
+        "deleted_volumes": volumes,
+        "kept_volumes": [name for name in summary.volumes if name not in volumes],
+        "restorable_volumes": restorable,
+    }
+    return result, list(describe_recovery(session.access.cluster, summary.name, volumes, restorable))
 
 
 def _open_project(

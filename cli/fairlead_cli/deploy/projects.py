@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from fairlead_cli.deploy.decisions.releases import CLAIM, PRUNED_KINDS, get_key
@@ -60,13 +60,20 @@ def remove_project(namespace: Namespace, volumes: Sequence[str]) -> None:
     for kind in (*PRUNED_KINDS, "Job", "ReplicaSet", "Pod", "Secret"):
         for document in namespace.list_objects(kind):
             namespace.delete(kind, get_name(document))
+    remove_volumes(namespace, volumes)
+    _wait_until_deleted(lambda: namespace.list_objects("Pod"))
+
+
+def remove_volumes(namespace: Namespace, volumes: Sequence[str]) -> None:
+    """Delete PersistentVolumeClaims, and wait until they are gone."""
     for name in volumes:
         namespace.delete(CLAIM, name)
+    _wait_until_deleted(lambda: [claim for name in volumes if (claim := namespace.get(CLAIM, name))])
+
+
+def _wait_until_deleted(list_remaining: Callable[[], Sequence[Document]]) -> None:
     deadline = time.monotonic() + REMOVAL_SECONDS
-    while remaining := [
-        *namespace.list_objects("Pod"),
-        *filter(None, (namespace.get(CLAIM, name) for name in volumes)),
-    ]:
+    while remaining := list_remaining():
         if time.monotonic() >= deadline:
             print_err(f"Warning: Kubernetes is still deleting {', '.join(map(get_name, remaining))}.")
             return
