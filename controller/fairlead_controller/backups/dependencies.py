@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass, field
 
 from fairlead_controller.concurrency.background import create_supervisor
@@ -35,6 +35,8 @@ class BackupDependencies:
     reconciler: Reconciler
     storages: SnapshotStorages | None = None
     supervisor: Supervisor = field(default_factory=create_supervisor)
+    get_recovering_images: Callable[[], Set[str]] = frozenset
+    """Returns the references of the images that the fleet's registry is recovering from the nodes."""
 
     async def get_storages(self) -> Mapping[CopyLocation, SnapshotStorage]:
         """Return the storages for copies off the nodes."""

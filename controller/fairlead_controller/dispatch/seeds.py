@@ -83,6 +83,7 @@ class SeedRegistry:
         self._sources_batcher = Batcher("read image sources", self._read_image_sources, self._background)
         self._is_stale = self._is_refreshing = False
         self._spare_images: Mapping[str, tuple[str, ...]] | None = None
+        self._spare_lists: Mapping[str, tuple[str, ...]] = {}
         self.registry_addresses: RegistryAddresses | None = None
 
     def on_session_started(self, node: Node) -> None:
@@ -136,13 +137,22 @@ class SeedRegistry:
         """Return the current message that tells a node's agent where to pull images from."""
         return await self._sources_batcher.submit(node)
 
-    def set_spare_images(self, spares: Mapping[str, tuple[str, ...]], connected: Collection[str]) -> None:
-        """Set the images that nodes keep for a takeover, by node ID. Until the first call, nodes keep their lists."""
+    def set_spare_images(
+        self,
+        spares: Mapping[str, tuple[str, ...]],
+        connected: Collection[str],
+        restic_only: Mapping[str, tuple[str, ...]] | None = None,
+    ) -> None:
+        """Set the images that nodes keep for a takeover, by node ID. Until the first call, nodes keep their lists.
+
+        The nodes in `restic_only` store volume copies, and run no seed for the pushed images.
+        """
         previous = self._spare_images
+        previous_lists = self._spare_lists
         self._spare_images = spares
-        self._notify(
-            [node_id for node_id in connected if previous is None or previous.get(node_id) != spares.get(node_id)]
-        )
+        self._spare_lists = {**(restic_only or {}), **spares}
+        changed = (node_id for node_id in connected if previous_lists.get(node_id) != self._spare_lists.get(node_id))
+        self._notify(list(connected if previous is None else changed))
         if previous is None or previous.keys() != spares.keys():
             self.schedule_refresh()
 
@@ -193,7 +203,7 @@ class SeedRegistry:
         def get_message(node: Node) -> images_pb2.ImageSources:
             seed = self._seeds.get(get_zone(node), NO_SEED)
             addresses = self._list_registries(node)
-            spares = None if self._spare_images is None else self._spare_images.get(node.id, ())
+            spares = None if self._spare_images is None else self._spare_lists.get(node.id, ())
             seeding_id = node.id if self.is_seed(node) or node.id in self._holder_seeds else ""
             key = seed, seeding_id, self._is_reachable(node.id), node.platform, addresses, spares
             if key not in messages:

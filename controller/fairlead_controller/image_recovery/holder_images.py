@@ -35,20 +35,31 @@ REBOOT_SECONDS = 300.0
 CHECK_INTERVAL_SECONDS = 60.0
 PULL_GRACE_SECONDS = 120.0
 FIND_TIMEOUT_SECONDS = 10.0
-Announce = Callable[[Mapping[str, tuple[str, ...]]], None]
+SpareLists = Mapping[str, tuple[str, ...]]
+Announce = Callable[[SpareLists, SpareLists], None]
+"""Receives the references by node ID: for the holders of the backup, and for those of volume copies."""
+
+
+def list_restic_images(inventory: ImageInventory, clusters: Sequence[Cluster], platform: str) -> tuple[str, ...]:
+    """Return the build tags of the restic images with which these clusters restore their volumes."""
+    available = inventory.select_platform(platform)
+    supported = (cluster for cluster in clusters if catalog.is_supported(cluster.spec.spec.kubernetes))
+    tags = (normalize_reference(catalog.get_cluster_release(item).get_image(catalog.RESTIC)) for item in supported)
+    return tuple(add_build_tag(tag, [available[tag].image_id]) for tag in dict.fromkeys(tags) if tag in available)
 
 
 def list_spare_images(inventory: ImageInventory, clusters: Sequence[Cluster], platform: str) -> tuple[str, ...]:
     """Return the references that a holder keeps, most important first, or nothing if it could not take over.
 
     A takeover starts the controller by its plain tag. The other images have build tags, which replace no image on the
-    node. Only the first two are listed without `clusters`, so that pulls do not delay the first cluster's creation.
+    node. Only the controller and the agent are listed without `clusters`, so that pulls do not delay the first
+    cluster's creation.
     """
     if not inventory.get_platform_images(CONTROLLER_IMAGE):
         return ()
     available = inventory.select_platform(platform)
-    tags = (AGENT_IMAGE, catalog.REGISTRY_IMAGE, catalog.RESTIC_IMAGE) if clusters else (AGENT_IMAGE,)
-    references = [CONTROLLER_IMAGE]
+    tags = (AGENT_IMAGE, catalog.REGISTRY_IMAGE) if clusters else (AGENT_IMAGE,)
+    references = [CONTROLLER_IMAGE, *list_restic_images(inventory, clusters, platform)]
     references += [add_build_tag(tag, [available[tag].image_id]) for tag in tags if tag in available]
     for cluster in clusters:
         references += [resolve_node_image(tag, cluster.image_pins, platform) for tag in cluster.image_pins]
@@ -60,11 +71,21 @@ def list_spare_images(inventory: ImageInventory, clusters: Sequence[Cluster], pl
 
 
 class HolderImages:
-    """Announces the holders' spare images, and reports the holders that could not start the controller."""
+    """Announces the holders' spare images, and reports the holders that could not start the controller.
+
+    `list_copy_holders()` returns the nodes that store volume copies.
+    """
 
     def __init__(
-        self, store: Store, clock: Clock, sessions: Sessions, instructions: Instructions, images: FleetImages
+        self,
+        store: Store,
+        clock: Clock,
+        sessions: Sessions,
+        instructions: Instructions,
+        images: FleetImages,
+        list_copy_holders: Callable[[], Sequence[Node]],
     ) -> None:
+        self._list_copy_holders = list_copy_holders
         self._store = store
         self._clock = clock
         self._sessions = sessions
@@ -77,7 +98,7 @@ class HolderImages:
         self._missing_since: dict[str, float] = {}
 
     async def run(self, announce: Announce) -> None:
-        """Keep the lists current until canceled. `announce` receives the references by node ID."""
+        """Keep the lists current until canceled."""
         self._announce = announce
         while True:
             await asyncio.sleep(max(INTERVAL_SECONDS, PAUSE_FACTOR * self._read_seconds))
@@ -97,7 +118,10 @@ class HolderImages:
         # A lab's controller is not on a node, and does not run from an image.
         expects_takeover = placement.own is not None or CONTROLLER_IMAGE in inventory.tags
         self.holders = placement.holders if expects_takeover else ()
-        announce({node.id: list_spare_images(inventory, clusters, node.platform) for node in self.holders})
+        announce(
+            {node.id: list_spare_images(inventory, clusters, node.platform) for node in self.holders},
+            {node.id: list_restic_images(inventory, clusters, node.platform) for node in self._list_copy_holders()},
+        )
         if abs(now - self._checked_at) >= CHECK_INTERVAL_SECONDS:
             self._checked_at = now
             missing = [node.id for node in self.holders if await self._is_image_missing(node)]

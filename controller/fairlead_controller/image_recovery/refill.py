@@ -2,6 +2,7 @@
 
 One task queries each node once after it connects, and again with backoff if that fails. The task changes nothing on a
 node, so it also runs before a restore is confirmed. Exports run one at a time, so a shared layer is sent once.
+They are ordered by urgency, and a node that connects is queried before the next export, because it may have restic.
 
 Plans and pulls count on the images that are *recovering*. At startup, these are all lost images. Once agents have
 stopped connecting, they are only the images that a node is sending. `status` names the others.
@@ -17,10 +18,11 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
+from typing import Any
 
 import structlog
 
-from fairlead_controller.image_recovery.batches import group_by_urgency, split_into_batches
+from fairlead_controller.image_recovery.batches import choose_batch, list_awaited_names
 from fairlead_controller.image_recovery.node_exports import copy_missing_blobs, find_node_images
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.model.fleet_image import FleetImage
@@ -42,6 +44,7 @@ class RegistryRefill:
     """Copies lost images from nodes.
 
     `get_connected()` returns node IDs, `read_names()` the fleet's node names by ID, and `now()` a monotonic time.
+    `list_pods()` returns the unfinished pods of the clusters that respond.
     """
 
     def __init__(
@@ -51,12 +54,15 @@ class RegistryRefill:
         get_connected: Callable[[], Set[str]],
         read_names: Callable[[], Awaitable[Mapping[str, str]]],
         now: Callable[[], float],
+        list_pods: Callable[[], Awaitable[Sequence[Any]]],
     ) -> None:
         self._images = images
         self._relays = relays
         self._get_connected = get_connected
         self._read_names = read_names
         self._now = now
+        self._list_pods = list_pods
+        self._started_at = now()
         self._due_times: dict[str, float] = {}
         self._retry_delays: dict[str, float] = {}
         self._errors: dict[str, str] = {}
@@ -92,7 +98,7 @@ class RegistryRefill:
             if node_id in self._get_connected():
                 return f"Node {name}: {self._errors[node_id]} The controller tries again within 10 minutes."
             digests = self._offered_digests[node_id]
-            if any(image.digest in digests for images in self._images.lost.values() for image in images.values()):
+            if any(image.digest in digests for image in self._list_lost()):
                 return (
                     f"Node {name} disconnected before its images were copied. Start the node again. If it is lost, "
                     f"run `fairlead node forget {name}`, and push the images again."
@@ -100,20 +106,37 @@ class RegistryRefill:
         return ""
 
     async def _copy_from(self, node_ids: Sequence[str]) -> None:
+        """Try each lost image once from each of these nodes, and from the nodes that connect during the exports."""
+        offers = await self._collect_offers(node_ids)
+        awaited_names = list_awaited_names(await self._list_pods()) if any(offers.values()) else set()
+        while choice := choose_batch(offers, awaited_names):
+            node_id, batch = choice
+            await self._copy_batch(node_id, batch)
+            offers[node_id] = [image for image in offers[node_id] if image not in batch]
+            unqueried = sorted(self._get_connected() - self._due_times.keys())
+            offers |= await self._collect_offers(unqueried[:MAX_CONCURRENT_QUERIES])
+            offers = {name: list(filter(self._is_lost, images)) for name, images in offers.items()}
+            has_all_offers = not unqueried[MAX_CONCURRENT_QUERIES:]
+            if has_all_offers and self._now() >= self._started_at + FIRST_NODE_SECONDS:
+                # Pulls must not wait until the last export for an image that no node has.
+                offered = set[str]().union(*self._offered_digests.values())
+                self._images.set_recovering({image.reference for image in self._list_lost() if image.digest in offered})
+
+    async def _collect_offers(self, node_ids: Sequence[str]) -> dict[str, list[FleetImage]]:
+        """Return the lost images that each of these nodes has, and mark those images as recovering."""
         self._due_times.update(dict.fromkeys(node_ids, math.inf))
-        lost = [image for images in self._images.lost.values() for image in images.values()]
+        lost = self._list_lost()
         node_digests = await asyncio.gather(*(self._query(node_id, lost) for node_id in node_ids))
+        offers = {}
         for node_id, digests in zip(node_ids, node_digests, strict=True):
             self._offered_digests[node_id] = digests | self._offered_digests.get(node_id, frozenset())
-        available = set[str]().union(*node_digests)
-        references = {image.reference for image in lost if image.digest in available}
+            offers[node_id] = [image for image in lost if image.digest in digests]
+        references = {image.reference for images in offers.values() for image in images}
         self._images.set_recovering(references.union(self._images.recovering))
-        for group in group_by_urgency(lost):
-            for node_id, digests in zip(node_ids, node_digests, strict=True):
-                for batch in split_into_batches(
-                    item for item in group if item.digest in digests and self._is_lost(item)
-                ):
-                    await self._copy_batch(node_id, batch)
+        return offers
+
+    def _list_lost(self) -> list[FleetImage]:
+        return [image for images in self._images.lost.values() for image in images.values()]
 
     async def _query(self, node_id: str, images: Sequence[FleetImage]) -> Set[str]:
         with self._retry_later(node_id):

@@ -138,7 +138,9 @@ def build_api_dependencies(
     backup_deps = BackupDependencies(
         store, feed, clock, sessions, instructions, dispatch.relays, reconciler, supervisor=supervisor
     )
-    holder_images = HolderImages(store, clock, sessions, instructions, images)
+    volume_deps = replace(backup_deps, get_recovering_images=lambda: images.recovering)
+    volumes = VolumeManager(volume_deps, get_bucket, open_node_bucket)
+    holder_images = HolderImages(store, clock, sessions, instructions, images, volumes.list_copy_holders)
     return ApiDependencies(
         store=store,
         clock=clock,
@@ -155,7 +157,7 @@ def build_api_dependencies(
         endpoints=dispatch.endpoints,
         authorizer=Authorizer(store, feed, clock),
         fleet_trust=FleetTrustCache(store),
-        volumes=VolumeManager(backup_deps, get_bucket, open_node_bucket),
+        volumes=volumes,
         volume_schedules=ScheduleHistory(store, get_volume_schedule),
         copy_schedules=ScheduleHistory(store, get_copy_schedule),
         applications=ApplicationMonitor(store, clock, sessions, instructions),

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, TypeVar
 
-from fairlead.agent.v1 import session_pb2, volumes_pb2
+from fairlead.agent.v1 import images_pb2, session_pb2, volumes_pb2
 from fairlead_controller.backups.dependencies import BackupDependencies
 from fairlead_controller.backups.members import Member, require_cluster, run_with_failover
 from fairlead_controller.fleet_state.disk_reserve import list_eviction_thresholds
@@ -125,7 +125,7 @@ class ClusterAccess:
         """Send a `VolumeCommand` with these fields to a node."""
         if self.is_drill and not volume.node:
             raise drill.build_shared_volume_error(volume)
-        image = normalize_reference(get_cluster_release(self.state.cluster).get_image(RESTIC))
+        image = self._get_restic_image()
         command = volumes_pb2.VolumeCommand(path=volume.path, is_shared=not volume.node, image=image, **fields)
         node_id = self.require_node(node).id
         command.eviction_thresholds.extend(list_eviction_thresholds(self.state, self.members[node]))
@@ -135,6 +135,20 @@ class ClusterAccess:
             ).volume
         except FairleadError as error:
             raise type(error)(f"Node {node}: {error.message}", error.next_step, reason=error.reason) from None
+
+    async def describe_image_wait(self, node: str) -> str:
+        """Return that a node cannot pull restic's image yet, as after a takeover, or "". Raises `FairleadError`."""
+        if not (recovering := self.deps.get_recovering_images()) or self._get_restic_image() not in recovering:
+            return ""
+        image = self._get_restic_image()
+        request = session_pb2.Instruction(find_images=images_pb2.FindImages(references=[image]))
+        found = await self.deps.instructions.execute(self.require_node(node).id, request, STEP_TIMEOUT_SECONDS)
+        if found.images.references:
+            return ""
+        return f"Waiting for the image {image}, which {node} cannot pull until the fleet's registry has recovered it."
+
+    def _get_restic_image(self) -> str:
+        return normalize_reference(get_cluster_release(self.state.cluster).get_image(RESTIC))
 
     async def has_directory(self, node: str, volume: Volume, copy: str = "") -> bool:
         """Return whether a node is in the cluster and has a volume's directory, or a copy of it."""

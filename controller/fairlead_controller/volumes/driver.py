@@ -201,6 +201,9 @@ class OperationDriver:
         loop = asyncio.get_running_loop()
         is_overdue = loop.time() > retry.policy.deadline
         try:
+            if group[0].phase is VolumePhase.STAGE and (reason := await access.describe_image_wait(group[0].node)):
+                self._show_wait(group, reason)
+                return None
             runners = [self._build_runner(access, group, item, is_overdue) for item in group]
             return await GroupRunner(access, runners, retry.completed).run()
         except Exception as error:  # even after a bug, the pods must get their volumes back

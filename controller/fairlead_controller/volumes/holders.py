@@ -73,6 +73,10 @@ class CopyHolders:
         records = (record for holder in self._holders.values() for record in holder.list_records())
         return tuple(record for record in records if cluster in ("", record.cluster))
 
+    def list_nodes(self) -> list[Node]:
+        """Return the nodes that are known to store copies."""
+        return [holder.node for holder in self._holders.values() if holder.list_records()]
+
     def list_available_catalogs(self) -> list[VolumeCatalog]:
         """Return the catalogs of the nodes whose last scan has succeeded."""
         return [holder.catalog for holder in self._holders.values() if holder.catalog and not holder.error]

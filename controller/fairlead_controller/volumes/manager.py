@@ -35,6 +35,7 @@ from fairlead_controller.model.backups.volumes import (
     recall_resets,
 )
 from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.node import Node
 from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations import volume_schedule
 from fairlead_controller.plan.operations import volumes as transitions
@@ -105,6 +106,10 @@ class VolumeManager:
         """Interrupt all operations. The next leader resumes them."""
         self._driver.close()
         await self._background.close()
+
+    def list_copy_holders(self) -> list[Node]:
+        """Return the nodes that are known to store volume copies."""
+        return self._holders.list_nodes()
 
     async def get_inventory(self, cluster: str) -> VolumeInventory:
         """Return a cluster's last listing with its current operations. This contacts neither a node nor the bucket."""

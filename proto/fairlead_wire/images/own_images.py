@@ -9,6 +9,7 @@ from fairlead_wire.errors import Refused
 from fairlead_wire.images.references import qualify_name
 from fairlead_wire.reasons import Reason
 
+RESTIC_REPOSITORY = "docker.io/fairlead/restic"
 _NAMESPACE = "fairlead/"
 _DOCKER_HUB_DOMAINS = ("docker.io", "hub.docker.com", "mirror.gcr.io")
 """The domains that serve Docker Hub's images, including subdomains such as registry-1.docker.io.

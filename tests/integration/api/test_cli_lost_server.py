@@ -12,8 +12,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from fairlead.agent.v1 import session_pb2
 from fairlead.api.v1 import clusters_pb2, dns_pb2, volumes_pb2
-from fairlead_cli.commands import recovery
+from fairlead_cli.commands import recovery, volume_changes
 from fairlead_cli.commands.lost_server import observations, preview, steps
 from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.install.plans import Plan
@@ -28,6 +29,8 @@ from fairlead_cli.recovery.choices import Situation
 from fairlead_cli.recovery.lost_node_view import LostNodeView
 from fairlead_controller.api.actions.forget_node import RECONNECT_GRACE_SECONDS
 from fairlead_controller.model.backups.volumes import VolumeRepository
+from fairlead_controller.plan.catalog import RESTIC_IMAGE
+from fairlead_controller.volumes import driver
 from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.manager import VolumeManager
@@ -146,6 +149,27 @@ def test_run_after_an_interruption_confirms_and_restores_the_volume(world, lose,
     assert (restore().code, world.list_operations()) == (1, [])
     assert restore(answers="y").code == 0
     assert [item.claim for item in world.list_operations()] == [DATA.claim]
+
+
+def test_restore_names_the_image_that_it_waits_for(world, lose, restore, beside, monkeypatch):
+    def list_recovering():
+        has_waited = any(RESTIC_IMAGE in line for line in lines)
+        return set() if has_waited else {RESTIC_IMAGE}
+
+    async def execute(node_id, instruction, *arguments):
+        if instruction.HasField("find_images"):
+            return session_pb2.InstructionResult()
+        return await original(node_id, instruction, *arguments)
+
+    lines = []
+    original = beside.server.deps.instructions.execute
+    monkeypatch.setattr(beside.server.deps.instructions, "execute", execute)
+    monkeypatch.setitem(vars(beside.server.deps.volumes._deps), "get_recovering_images", list_recovering)
+    monkeypatch.setattr(driver, "RETRY_SECONDS", 0.05)
+    monkeypatch.setattr(volume_changes, "print_err", lines.append)
+    lose("lab-2")
+    assert restore("-y").code == 0
+    assert not list_recovering()
 
 
 def test_running_server_unknown_node_and_lost_quorum_are_refused(world, lose, restore, fairlead, monkeypatch):

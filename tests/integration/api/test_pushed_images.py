@@ -82,7 +82,7 @@ class Fleet:
     async def choose_holders(self) -> None:
         sessions = self.server.dispatch.sessions
         await self.server.deps.holder_images.refresh(
-            lambda spares: sessions.seeds.set_spare_images(spares, sessions.get_connected_ids())
+            lambda spares, _: sessions.seeds.set_spare_images(spares, sessions.get_connected_ids())
         )
 
     async def push(self, reference: str, image: SmallImage) -> images_pb2.VerifyFleetImageResponse:
@@ -135,7 +135,12 @@ async def refill_registry(fleet: Fleet) -> None:
     dispatch = fleet.server.dispatch
     get_connected = dispatch.sessions.get_connected_ids
     await RegistryRefill(
-        fleet.server.images, dispatch.relays, get_connected, AsyncMock(return_value={}), float
+        fleet.server.images,
+        dispatch.relays,
+        get_connected,
+        AsyncMock(return_value={}),
+        float,
+        AsyncMock(return_value=[]),
     ).advance()
 
 
@@ -350,7 +355,7 @@ async def test_push_right_after_the_start_of_the_controller_is_copied(fleet: Fle
     monkeypatch.setattr(holder_images, "INTERVAL_SECONDS", 3600)
     worker = fleet.server.deps.holder_images
     worker.holders = ()
-    task = asyncio.create_task(worker.run(lambda spares: None))
+    task = asyncio.create_task(worker.run(lambda *_: None))
     try:
         assert list((await fleet.push(SHOP, FIRST)).copy_nodes) == HOLDERS
     finally:

@@ -27,9 +27,15 @@ from fairlead_agent.runtime.user_port import EngineRequest
 from fairlead_controller.api.views.image_messages import build_image_list
 from fairlead_controller.image_recovery.holder_images import AGENT_IMAGE, CONTROLLER_IMAGE, PULL_GRACE_SECONDS
 from fairlead_controller.image_recovery.records import record_images
-from fairlead_controller.image_recovery.refill import FIRST_RETRY_SECONDS, NEXT_NODE_SECONDS, RegistryRefill
+from fairlead_controller.image_recovery.refill import (
+    FIRST_NODE_SECONDS,
+    FIRST_RETRY_SECONDS,
+    NEXT_NODE_SECONDS,
+    RegistryRefill,
+)
 from fairlead_controller.images.fleet_images import StoredImages
 from fairlead_controller.images.manifests import OCI_MANIFEST_TYPE
+from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_controller.process.image_backups import IMAGES_DIR
 from fairlead_controller.store.sqlite_store import SqliteStore
 from fairlead_testing.agent.connected_agent import ConnectedAgent, run_connected_agent
@@ -41,6 +47,8 @@ from fairlead_testing.images.fleet_images import SmallImage, build_small_image, 
 from fairlead_testing.planner.concerns import (
     list_fleet_concerns,
 )
+from fairlead_testing.planner.world import build_cluster
+from fairlead_wire.images.build_tags import add_build_tag, strip_build_tag
 from fairlead_wire.images.exports import IMAGES_RELAY_TARGET
 from fairlead_wire.images.saved_archives import OMISSION_CAUSE
 from fairlead_wire.protocol.facts import Capability, Facts
@@ -101,13 +109,17 @@ class Fleet:
     stack: AsyncExitStack
     directory: Path
     now: float = 0.0
+    pods: list[Any] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.images, self.sessions = self.server.images, self.server.dispatch.sessions
         relays = self.server.dispatch.relays
         self.refill = RegistryRefill(
-            self.images, relays, self.sessions.get_connected_ids, self.read_names, lambda: self.now
+            self.images, relays, self.sessions.get_connected_ids, self.read_names, lambda: self.now, self.list_pods
         )
+
+    async def list_pods(self) -> list[Any]:
+        return self.pods
 
     async def read_names(self) -> dict[str, str]:
         return {node.id: node.name for node in await self.server.store.read(lambda stored: stored.nodes.all())}
@@ -159,6 +171,65 @@ async def test_images_return_with_their_digests_and_each_blob_is_sent_once(tmp_p
         assert not fleet.images.recovering
         await fleet.images.open()
         assert fleet.images.inventory.stored == expected
+
+
+def build_pod(image: str, ready: str = "False", owner: str = "ReplicaSet") -> dict[str, Any]:
+    return {
+        "metadata": {"ownerReferences": [{"kind": owner}]},
+        "spec": {"containers": [{"image": image}]},
+        "status": {"conditions": [{"type": "Ready", "status": ready}]},
+    }
+
+
+@pytest.mark.parametrize("form", ["tag", "build tag", "digest"])
+async def test_restic_and_the_images_of_waiting_pods_return_first(tmp_path: Path, form: str) -> None:
+    blog = "docker.io/library/blog:1"
+    images = IMAGES | {name: build_small_image(name.encode()) for name in (blog, RESTIC_IMAGE)}
+    async with lose_images(tmp_path, images) as fleet:
+        digest = images[SHOP].digest
+        name = {"tag": "shop:1", "build tag": add_build_tag(SHOP, [digest]), "digest": f"shop@{digest}"}[form]
+        fleet.pods = [build_pod(name), build_pod(blog, ready="True"), build_pod(ETCD, owner="DaemonSet")]
+        docker = FakeDocker({f"192.0.2.1:7072/{name}": image for name, image in images.items()})
+        await fleet.join(docker)
+        await fleet.refill.advance()
+        assert docker.exports == [[f"192.0.2.1:7072/{name}"] for name in (RESTIC_IMAGE, SHOP, AGENT_IMAGE, ETCD, blog)]
+
+
+@pytest.mark.parametrize("has_restic", [True, False])
+async def test_restic_does_not_wait_for_the_exports_of_an_earlier_node(tmp_path: Path, monkeypatch, has_restic) -> None:
+    restic = {RESTIC_IMAGE: build_small_image(b"restic")}
+    async with lose_images(tmp_path, IMAGES | restic) as fleet:
+        await fleet.join(FakeDocker(ON_NODE))
+        restore = fleet.images.restore_complete_images
+        states = []
+
+        async def finish_export() -> None:
+            await restore()
+            if not states:
+                await fleet.join(FakeDocker(restic if has_restic else {}))
+                fleet.now += FIRST_NODE_SECONDS
+            states.append((RESTIC_IMAGE in fleet.images.recovering, SHOP in fleet.images.recovering))
+
+        monkeypatch.setattr(fleet.images, "restore_complete_images", finish_export)
+        await fleet.refill.advance()
+        assert states[:2] == [(True, True), (False, True)]
+        assert (RESTIC_IMAGE in fleet.images.all()) == has_restic
+
+
+async def test_every_holder_of_volume_copies_keeps_restic(tmp_path: Path, monkeypatch) -> None:
+    async with lose_images(tmp_path, {RESTIC_IMAGE: build_small_image(b"restic")}) as fleet:
+        await upload_image(fleet.images, CONTROLLER_IMAGE, build_small_image(b"controller"))
+        for _ in range(4):
+            await fleet.join(FakeDocker({}))
+        nodes = sorted(fleet.server.store.now(lambda stored: stored.nodes.all()), key=lambda node: node.name)
+        holders = fleet.server.deps.holder_images
+        seeds = fleet.sessions.seeds
+        read = holders._read
+        monkeypatch.setattr(holders, "_read", lambda *arguments: (read(*arguments)[0], [build_cluster()]))
+        monkeypatch.setattr(holders, "_list_copy_holders", lambda: nodes[1:3])
+        await holders.refresh(lambda spares, others: seeds.set_spare_images(spares, (), others))
+        lists = [[*map(strip_build_tag, (await seeds.get_image_sources(node)).spares.references)] for node in nodes]
+        assert lists == [[CONTROLLER_IMAGE, RESTIC_IMAGE]] * 2 + [[RESTIC_IMAGE], []]
 
 
 async def test_altered_layer_is_not_stored_and_a_later_node_provides_the_image(tmp_path: Path) -> None:
@@ -261,11 +332,11 @@ async def test_two_holders_get_spare_images_and_one_without_the_controller_is_re
             fleet.server.store.now(lambda repositories: repositories.nodes.all()), key=lambda node: node.name
         )
         assert not (await seeds.get_image_sources(nodes[0])).HasField("spares")
-        await holders.refresh(lambda spares: seeds.set_spare_images(spares, ()))
+        await holders.refresh(lambda spares, others: seeds.set_spare_images(spares, (), others))
         lists = [(await seeds.get_image_sources(node)).spares.references[:1] for node in nodes]
         assert (lists, list(holders.list_missing_images())) == ([[CONTROLLER_IMAGE], [CONTROLLER_IMAGE], []], [])
         fleet.server.ahead += PULL_GRACE_SECONDS
-        await holders.refresh(lambda spares: None)
+        await holders.refresh(lambda *_: None)
         assert [
             (item.nodes, item.subject)
             for item in list_fleet_concerns(
