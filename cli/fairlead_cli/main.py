@@ -30,7 +30,7 @@ SECTIONS = {
             "fairlead_cli.commands.install:install_app", "Install Fairlead and Kubernetes on servers over SSH."
         ),
         "deploy": LazyCommand("fairlead_cli.commands.deploy:app", "Build and release a Compose project."),
-        "app": LazyCommand("fairlead_cli.commands.app:app", "Inspect, roll back and remove deployed projects."),
+        "app": LazyCommand("fairlead_cli.commands.app:app", "Inspect, roll back, restore and remove projects."),
         "status": LazyCommand("fairlead_cli.commands.status:app", "Show the health of sites, clusters and nodes."),
         "why": LazyCommand("fairlead_cli.commands.why:app", "Diagnose problems and suggest fixes."),
         "plan": LazyCommand("fairlead_cli.commands.plan:app", "Preview the changes that a spec would make (dry run)."),

@@ -61,10 +61,10 @@ def test_hourly_copies_expire_and_the_newest_replaces_a_lost_volume(simulate, ha
         first = await user.wait_for_copy()
         await user.skip_time(HOUR - 200)
         assert len(user.list_snapshots()) == len(user.fleet.paths)
-        for _ in range(2):
+        for _ in range(3):
             copy = await user.wait_for_copy(HOUR)
         assert (first.holder, copy.holder) == ("lab-1", "lab-1")
-        assert len(user.list_snapshots()) == 2 * len(user.fleet.paths)
+        assert len(user.list_snapshots()) == 3 * len(user.fleet.paths), "the first of the day, and the newest two"
         assert not await user.has_concern()
         await assert_restores(user, copy)
         await user.skip_time(8 * DAY)
@@ -90,6 +90,9 @@ def test_move_to_the_holder_deletes_the_old_copy_only_after_a_new_one_is_verifie
 
         user.fleet.stores["lab-2"].free_bytes = 1 << 40
         assert (await user.wait_for_copy(HOUR)).holder == "lab-2"
+        await user.skip_time(0)
+        assert user.list_snapshots("lab-1"), "the history stays for a week"
+        await user.skip_time(7 * DAY)
         await user.skip_time(0)
         assert user.list_snapshots() == user.list_snapshots("lab-2") != []
         assert not await user.has_concern()
@@ -118,7 +121,7 @@ def test_copy_moves_to_another_node(simulate, event):
         if event == "is lost":
             user.boot("lab-3")
         await user.skip_time(0)
-        assert event == "leaves" or not user.list_snapshots("lab-3")
+        assert event == "leaves" or bool(user.list_snapshots("lab-3")) == (event == "is lost")
         await assert_restores(user, copy)
 
     simulate(test, servers=3)

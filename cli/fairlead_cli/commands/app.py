@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
@@ -15,13 +15,16 @@ from typing import Annotated
 
 import typer
 
+from fairlead.api.v1.volumes_pb2 import Volume
+from fairlead_cli.commands import app_data
 from fairlead_cli.commands.access.tokens import parse_duration
-from fairlead_cli.commands.deploy import DEFAULT_TIMEOUT, ClusterOption, ProjectOption, TimeoutOption
-from fairlead_cli.deploy.compose import ComposeOptions, open_compose
+from fairlead_cli.commands.app_projects import open_project
+from fairlead_cli.commands.deploy import DEFAULT_TIMEOUT, ClusterOption, NoCopyFlag, ProjectOption, TimeoutOption
+from fairlead_cli.deploy.copies import list_restore_points, read_volumes
 from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease
 from fairlead_cli.deploy.decisions.rollback import draft_rollback
 from fairlead_cli.deploy.deployment import ensure_namespace
-from fairlead_cli.deploy.history import History, find_projects
+from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.kubectl import open_exec_command, require_kubectl
 from fairlead_cli.deploy.lock import lock_project
 from fairlead_cli.deploy.logs import follow_logs, read_logs
@@ -30,9 +33,7 @@ from fairlead_cli.deploy.registry import ProjectRegistry
 from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
 from fairlead_cli.deploy.rollout import observe_settled
 from fairlead_cli.deploy.session import Namespace, Session, open_session
-from fairlead_cli.deploy.translation.inputs import Inputs, check_source
 from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label, get_name, to_object_name
-from fairlead_cli.deploy.translation.translate import choose_namespace
 from fairlead_cli.deploy.volume_copy import VolumeCopy, require_known_volume
 from fairlead_cli.deploy.volume_removal import check_unused, describe_recovery, describe_rollbacks, list_restorable
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, YesOption, create_group_app, format_examples
@@ -53,15 +54,38 @@ from fairlead_wire.display.formatting import format_duration, format_size
 from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.kubernetes.object_fields import get_field, is_pod_ready
 
-app = create_group_app("app", "Inspect, roll back and remove deployed projects.")
+app = create_group_app("app", "Inspect, roll back, restore and remove projects.")
 
 
 @app.command(epilog=format_examples("fairlead app ls", "fairlead app ls -o json"))
 def ls(context: typer.Context, cluster: ClusterOption = "", output: ListOutputOption = ListFormat.TABLE) -> None:
-    """List the projects with their services, hostnames and volumes."""
-    projects = list_projects(open_session(context, cluster, only_reads=True))
+    """List the projects with their services, hostnames and volumes.
+
+    OLDEST COPY shows how far back `fairlead app restore` can take all of a project's volumes.
+    """
+    session = open_session(context, cluster, only_reads=True)
+    projects = list_projects(session)
+    if session.has_controller and any(project.volumes for project in projects):
+        with suppress(FairleadError):  # The projects run without the controller.
+            _add_oldest_copies(projects, read_volumes(session, is_cached=True))
     names = (project.name for project in projects)
     print_list(output, list(map(asdict, projects)), names, lambda _: _format_projects(projects))
+
+
+def _add_oldest_copies(projects: Sequence[ProjectSummary], volumes: Sequence[Volume]) -> None:
+    for project in projects:
+        own = (item for item in volumes if item.project == project.name and not item.missing_claim)
+        oldest = {item.volume: item.valid_since for point in list_restore_points(own) for item in point}
+        if oldest:
+            project.oldest_copy_time = f"{datetime.fromtimestamp(max(oldest.values()), UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def _format_age(timestamp: str | None) -> str:
+    return (
+        f"{format_duration(max(time.time() - datetime.fromisoformat(timestamp).timestamp(), 0))} ago"
+        if timestamp
+        else ""
+    )
 
 
 def _format_projects(projects: Sequence[ProjectSummary]) -> str:
@@ -74,10 +98,11 @@ def _format_projects(projects: Sequence[ProjectSummary]) -> str:
             ", ".join(f"{name} (not ready)" if name in project.unready_services else name for name in project.services),
             ", ".join(project.hostnames),
             ", ".join(project.volumes),
+            _format_age(project.oldest_copy_time),
         )
         for project in projects
     ]
-    return format_table(("PROJECT", "RELEASE", "SERVICES", "HOSTNAMES", "VOLUMES"), rows)
+    return format_table(("PROJECT", "RELEASE", "SERVICES", "HOSTNAMES", "VOLUMES", "OLDEST COPY"), rows)
 
 
 @app.command(epilog=format_examples("fairlead app logs", "fairlead app logs web -f", "fairlead app logs -p shop db"))
@@ -96,7 +121,7 @@ def logs(
     output: OutputOption = OutputFormat.TABLE,
 ) -> None:
     """Show the logs of all replicas of a project's services."""
-    _, namespace = _open_project(context, project, cluster, only_reads=True)
+    _, namespace = open_project(context, project, cluster, only_reads=True)
     names = _check_services(namespace, services or ())
     for line in (follow_logs if follow else read_logs)(namespace, names, tail):
         text = f"{line.pod} | {f'{line.time} ' if timestamps else ''}{line.message}"
@@ -120,7 +145,7 @@ def execute(
 
     The exit code is that of the command. Options for Fairlead must precede the service. This command requires kubectl.
     """
-    session, namespace = _open_project(context, project, cluster)
+    session, namespace = open_project(context, project, cluster)
     [name] = _check_services(namespace, [service])
     pods = [
         pod
@@ -143,7 +168,7 @@ def history(
     output: ListOutputOption = ListFormat.TABLE,
 ) -> None:
     """List a project's latest releases."""
-    _, namespace = _open_project(context, project, cluster)
+    _, namespace = open_project(context, project, cluster)
     stored = _read_history(namespace)
     entries = [_describe_release(release, release is stored.current) for release in stored.releases]
     rows = [
@@ -196,7 +221,7 @@ def rollback(
     image. The command needs no source code and no Docker.
     """
     options = ReleaseOptions(parse_duration(timeout), yes, dry_run, output)
-    session, namespace = _open_project(context, project, cluster)
+    session, namespace = open_project(context, project, cluster)
     _read_history(namespace)  # A missing project has no namespace for the lock.
     with nullcontext(namespace) if dry_run else lock_project(namespace, session.user) as locked:
         stored = _read_history(locked)
@@ -206,6 +231,10 @@ def rollback(
             references = [image.reference for image in draft.images.values()]
             ProjectRegistry(session, namespace.name).require_images(references)
         Releaser(session, locked, stored, options).release(Draft(draft, notes), observed)
+
+
+app.command(epilog=app_data.BACKUP_EXAMPLES)(app_data.backup)
+app.command(epilog=app_data.RESTORE_EXAMPLES)(app_data.restore)
 
 
 @app.command(
@@ -221,7 +250,10 @@ def copy(
     owner: Annotated[
         str, typer.Option("--owner", metavar="UID:GID", help="Owner of the copied files. Default: as on this machine.")
     ] = "",
-    replaces: Annotated[bool, typer.Option("--replace", help="Delete the volume's current contents.")] = False,
+    replaces: Annotated[
+        bool, typer.Option("--replace", help="Replace the volume's contents. A copy stays for a week.")
+    ] = False,
+    no_copy: NoCopyFlag = False,
     creates: Annotated[
         bool, typer.Option("--create", help="Create a missing volume. Default: only before the first release.")
     ] = False,
@@ -244,7 +276,7 @@ def copy(
         raise Invalid(f"{source} is not a directory.", "Specify the directory whose contents belong in the volume.")
     seconds = parse_duration(timeout)
     require_kubectl()
-    session, namespace = _open_project(context, project, cluster)
+    session, namespace = open_project(context, project, cluster)
     claim = to_object_name(volume)
     if not creates:
         require_known_volume(namespace, claim)
@@ -254,11 +286,11 @@ def copy(
         summary = f"This will {action if exists else 'create the'} volume {namespace.name}/{claim} with {source}."
         exit_with_preview(output, {"project": namespace.name, "volume": claim, "exists": exists}, summary)
     if replaces:
-        confirm_on_terminal(f"Permanently replace the contents of volume {namespace.name}/{claim}?", yes)
+        confirm_on_terminal(f"Replace the contents of volume {namespace.name}/{claim}?", yes)
     ensure_namespace(session, namespace)
     with lock_project(namespace, session.user) as locked:
         new_owner = (int(ids[1]), int(ids[2])) if ids else None
-        size = VolumeCopy(session, locked, source, claim, new_owner, replaces, seconds).run()
+        size = VolumeCopy(session, locked, source, claim, new_owner, replaces, seconds, not no_copy).run()
     result = {"project": namespace.name, "volume": claim, "size_bytes": size}
     print_result(output, result, lambda: f"Copied {format_size(size) or '0 bytes'} to volume {namespace.name}/{claim}.")
 
@@ -293,7 +325,7 @@ def rm(
             "--volumes removes the project with all volumes, but --volume deletes only one volume.",
             "Use only one of these options.",
         )
-    session, namespace = _open_project(context, project or "-", cluster)
+    session, namespace = open_project(context, project or "-", cluster)
     summary = next((item for item in list_projects(session) if item.name == namespace.name), None)
     if summary is None:
         raise _build_missing_error(namespace)
@@ -352,28 +384,6 @@ def _describe_removal(
         "restorable_volumes": restorable,
     }
     return result, list(describe_recovery(session.access.cluster, summary.name, volumes, restorable))
-
-
-def _open_project(
-    context: typer.Context, project: str, cluster: str, *, only_reads: bool = False
-) -> tuple[Session, Namespace]:
-    """Open the named project, or the project of this directory. Unless the command only reads, check its source."""
-    if project:
-        name = choose_namespace(project)
-        session = open_session(context, cluster, only_reads=only_reads)
-        return session, session.open_namespace(name)
-    with open_compose(ComposeOptions()) as compose:
-        try:
-            project = compose.read_name()
-        except FairleadError as error:
-            error.next_step = "Select a project with `-p PROJECT`. `fairlead app ls` lists the projects."
-            raise
-        session, namespace = _open_project(context, project, cluster, only_reads=only_reads)
-        # A label confirms the usual case, so the release records are rarely read.
-        if not only_reads and namespace.name not in find_projects(session, compose.read_origin(Inputs()).source):
-            known = History(namespace).inputs or Inputs()
-            check_source(known, compose.read_origin(known), is_named=False)
-    return session, namespace
 
 
 def _read_history(namespace: Namespace) -> History:

@@ -17,13 +17,14 @@ import typer
 from fairlead.api.v1 import backups_pb2, clusters_pb2, snapshots_pb2, volumes_pb2
 from fairlead.client.connection import SNAPSHOT_CALL_SECONDS
 from fairlead_cli.commands.snapshots import VERIFY_TIMEOUT_SECONDS
-from fairlead_cli.commands.volume_changes import check_change, follow_operations, send_request
+from fairlead_cli.commands.volume_changes import check_change
 from fairlead_cli.connection.client import Client
 from fairlead_cli.connection.lookup import get_cluster, list_clusters
 from fairlead_cli.framework.operation import EXIT_INTERRUPTED, OperationRun
 from fairlead_cli.framework.options import DryRunFlag, YesFlag, format_examples, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_document
 from fairlead_cli.framework.prompts import confirm_on_terminal
+from fairlead_cli.framework.volume_operations import follow_operations, send_request
 from fairlead_cli.recovery.backup_coverage import S3_OPTIONS, may_have_volumes
 from fairlead_cli.recovery.volume_listing import list_volumes
 from fairlead_cli.render.console import print_err

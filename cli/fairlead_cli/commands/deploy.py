@@ -36,6 +36,9 @@ ClusterOption = Annotated[
 TimeoutOption = Annotated[
     str, typer.Option("--timeout", metavar="TIME", help="Time to wait for each step, such as 90s or 20m.")
 ]
+NoCopyFlag = Annotated[
+    bool, typer.Option("--no-copy", help="Do not copy the volumes first. The changes to data then cannot be undone.")
+]
 
 app = create_command_app()
 
@@ -96,6 +99,7 @@ def deploy(
         ),
     ] = None,
     pull: Annotated[bool, typer.Option("--pull", help="Also update the images of stores, such as databases.")] = False,
+    no_copy: NoCopyFlag = False,
     cluster: ClusterOption = "",
     timeout: TimeoutOption = DEFAULT_TIMEOUT,
     dry_run: Annotated[
@@ -111,12 +115,13 @@ def deploy(
 
     The command reads the compose.yaml or the Dockerfile in this directory, builds and pushes the images, and shows the
     steps. It runs migrations, replaces the services in dependency order, and requests each site. If a service or a
-    site fails, the previous release is restored, and the exit code is 1. Volumes are never deleted.
+    site fails, the previous release is restored, and the exit code is 1. Volumes are never deleted, and are
+    copied before a migration or a new database image.
 
     Removing a service or emptying a variable requires confirmation, or --yes in a script. On a terminal, the command
     also prompts before an outage. To finish an interrupted release, run it again.
     """
-    options = ReleaseOptions(parse_duration(timeout), yes, dry_run, output)
+    options = ReleaseOptions(parse_duration(timeout), yes, dry_run, output, makes_copies=not no_copy)
     host_changes = parse_host_options(hosts or (), removed_hosts or ())
     builds = not dry_run if build is None else build
     image_options = ImageOptions(builds, pulls_missing=builds or pull or not dry_run, pulls_all=pull)

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 from fairlead.api.v1 import operations_pb2, volumes_pb2
 from fairlead.client.failures import UNKNOWN_THERE
-from fairlead_cli.commands.volume_changes import check_change, follow_operations
+from fairlead_cli.commands.volume_changes import check_change
 from fairlead_cli.framework.operation import OperationRun
+from fairlead_cli.framework.volume_operations import follow_operations
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError
 

@@ -3,40 +3,29 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
 from copy import deepcopy
 from typing import Any
 
 from fairlead.api.v1 import volumes_pb2
-from fairlead.api.v1.volumes_pb2 import VolumeChange, VolumeOperation
-from fairlead.client.connection import NODE_CALL_SECONDS
+from fairlead.api.v1.volumes_pb2 import VolumeChange
 from fairlead_cli.commands.volume_pods import wait_for_pods
-from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import OperationRun, handle_interrupt
-from fairlead_cli.framework.options import run_with_client
 from fairlead_cli.framework.output import exit_with_preview, print_document
 from fairlead_cli.framework.prompts import require_consent
+from fairlead_cli.framework.volume_operations import follow_operations, send_request
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.volumes import (
     describe_backup,
     describe_change,
     describe_lost_files,
-    format_progress,
     name_action,
 )
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError, Problem, Unreachable
 
-CALL_TIMEOUT_SECONDS = NODE_CALL_SECONDS
-"""The controller lists the bucket, and may query a node for each volume."""
-PATIENCE_SECONDS, RETRY_SECONDS, PROGRESS_SECONDS = 120.0, 2.0, 5.0
-
-
-def send_request(run: OperationRun, request: Any) -> Any:
-    """Send a request to the method of `VolumeService` that its type is named after."""
-    method = type(request).__name__.removesuffix("Request")
-    return run.call(lambda client: getattr(client.volumes, method), request, CALL_TIMEOUT_SECONDS)
+PATIENCE_SECONDS = 120.0
+RETRY_SECONDS = 2.0
 
 
 def run_change(run: OperationRun, request: Any, yes: bool, dry_run: bool) -> None:
@@ -97,31 +86,6 @@ def restore_missing_volumes(
 def format_missing_command(run: OperationRun, cluster: str) -> str:
     """Return the command that restores a cluster's missing volumes."""
     return _format_command(run, cluster, "restore --missing")
-
-
-def follow_operations(run: OperationRun, cluster: str, operations: Sequence[VolumeOperation]) -> list[VolumeOperation]:
-    """Print the progress of operations on stderr until none is running, and return their last states."""
-    latest, shown = {item.id: item for item in operations}, dict[str, tuple[object, float]]()
-    request = volumes_pb2.WatchVolumeOperationsRequest(cluster=f"clusters/{cluster}", ids=latest)
-
-    def show(updates: Iterable[VolumeOperation]) -> None:
-        for item in updates:
-            state, shown_at = shown.get(item.id, (None, 0.0))
-            is_due = item != latest[item.id] and time.monotonic() - shown_at >= PROGRESS_SECONDS
-            if item.running and (is_due or state != (item.phase, item.waits_for)):
-                print_err(format_progress(item))
-                shown[item.id] = (item.phase, item.waits_for), time.monotonic()
-            latest[item.id] = item
-
-    async def follow(client: Client) -> None:
-        async for response in client.following(client.volumes.WatchVolumeOperations, request):
-            show(response.operations)
-            # Finished operations expire, so a reconnect requests only the others.
-            request.ids[:] = [item.id for item in response.operations if item.running] or [*request.ids]
-
-    if operations:
-        run_with_client(run.context, follow)
-    return [*latest.values()]
 
 
 def check_change(change: VolumeChange, next_step: str) -> None:

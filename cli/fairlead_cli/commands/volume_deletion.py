@@ -6,10 +6,10 @@ import time
 from collections.abc import Iterator
 
 from fairlead.api.v1.volumes_pb2 import DeleteVolumeBackupsRequest, DeleteVolumeBackupsResponse
-from fairlead_cli.commands.volume_changes import send_request
 from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.framework.output import exit_with_preview, print_document
 from fairlead_cli.framework.prompts import require_consent
+from fairlead_cli.framework.volume_operations import send_request
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.tables import format_table

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from fairlead.api.v1 import volumes_pb2
-from fairlead_cli.commands.volume_changes import check_change, follow_operations, run_change, send_request
+from fairlead_cli.commands.volume_changes import check_change, run_change
 from fairlead_cli.commands.volume_deletion import run_deletion
 from fairlead_cli.commands.volume_pods import wait_for_pods
 from fairlead_cli.framework.cluster_argument import find_only_cluster
@@ -31,6 +31,7 @@ from fairlead_cli.framework.output import (
     print_result,
 )
 from fairlead_cli.framework.prompts import is_interactive
+from fairlead_cli.framework.volume_operations import follow_operations, send_request
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.plain_values import to_plain
 from fairlead_cli.render.volumes import format_backups, format_volumes

@@ -6,10 +6,13 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
+from fairlead_cli.deploy.copies import ProjectCopies, get_volume_name
 from fairlead_cli.deploy.decisions.changes import Action, Step
-from fairlead_cli.deploy.decisions.releases import ProjectRelease, get_key
+from fairlead_cli.deploy.decisions.marks import identify_release, is_restored, read_mark
+from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease, Releases, get_key
 from fairlead_cli.deploy.decisions.workload_status import get_version, select_pods
 from fairlead_cli.deploy.jobs import name_job
+from fairlead_cli.deploy.marking import mark_claims
 from fairlead_cli.deploy.planning import QUOTA_ADVICE
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.site_checks import SETTLE_SECONDS, SiteChecker, SiteResult
@@ -19,19 +22,39 @@ from fairlead_cli.deploy.translation.objects import (
     get_name,
     get_pod_template,
     is_one_time_service,
+    list_claims,
 )
 from fairlead_cli.deploy.translation.writers import add_labels
 from fairlead_cli.deploy.waiting import SITE_FAILED, SITE_FIX, Waiter, WorkloadFailure
 from fairlead_cli.kubeconfigs.api_client import ApiError
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import FairleadError
-from fairlead_wire.kubernetes.object_fields import get_controller
+from fairlead_wire.kubernetes.object_fields import get_controller, get_field
+from fairlead_wire.protocol.projects import CopyPurpose, DataMark
+
+COPY_FAILED = "copy-failed"
 
 
 class Executor:
-    """Runs the steps of one release. `started_jobs` and `sites` collect their results."""
+    """Runs the steps of one release. `started_jobs`, `has_copy` and `sites` collect their results.
 
-    def __init__(self, namespace: Namespace, release: ProjectRelease, waiter: Waiter, checker: SiteChecker) -> None:
+    `marked` is the record that the volumes' marks name. In an undo, that is the release which returns.
+    """
+
+    def __init__(
+        self,
+        namespace: Namespace,
+        history: Releases,
+        release: ProjectRelease,
+        marked: ProjectRelease,
+        copies: ProjectCopies,
+        waiter: Waiter,
+        checker: SiteChecker,
+    ) -> None:
+        self._history = history
+        self._marked = marked
+        self._copies = copies
+        self.has_copy = False
         self._namespace = namespace
         self._release = release
         self._waiter = waiter
@@ -53,6 +76,8 @@ class Executor:
             Action.AWAIT_STOP: lambda _: self._waiter.wait_for_stop(step.documents[0], step.documents[1:]),
             Action.AWAIT_READY: self._await_ready,
             Action.CHECK: self._check_sites,
+            Action.COPY: self._copy_volumes,
+            Action.MARK: self._mark_volumes,
         }
         try:
             handlers[step.action](step)
@@ -75,6 +100,36 @@ class Executor:
     def _hold(self, step: Step) -> None:
         self._apply(step)
         time.sleep(SETTLE_SECONDS)
+
+    def _mark_volumes(self, step: Step) -> None:
+        mark_claims(self._namespace, self._history, self._marked, self._namespace.list_objects(CLAIM), step.documents)
+
+    def _copy_volumes(self, step: Step) -> None:
+        """Wait until a copy has captured the data. If the release was interrupted after that, its first copy stays."""
+        claims = self._namespace.list_objects(CLAIM)
+        marks = [read_mark(claim) or DataMark() for claim in claims]
+        if any(mark.release == identify_release(self._marked) for mark in marks):
+            self.has_copy = True
+            return
+        if current := self._history.current:  # A restore of the copy must find the release that runs now.
+            unknown = [
+                claim for claim, mark in zip(claims, marks, strict=True) if is_restored(claim) or not mark.release
+            ]
+            mark_claims(self._namespace, self._history, current, unknown)
+        print_err(f"Copying the volumes {step.details}.")
+        try:
+            operations = self._copies.start(CopyPurpose.BEFORE_RELEASE, self._release.number)
+            self._copies.wait(operations, capture_seconds=self._waiter.timeout)
+        except FairleadError as error:
+            fix = f"{error.next_step} To release without a copy, add `--no-copy`.".lstrip()
+            raise WorkloadFailure(
+                step.service, COPY_FAILED, f"the copy of the volumes failed. {error.message}", fix
+            ) from None
+        self.has_copy = bool(operations)
+        used = {name for item in self._release.objects for name in list_claims(get_pod_template(item))}
+        filled = (item for item in self._namespace.list_objects(CLAIM, "") if get_field(item, "spec", "volumeName"))
+        if others := used.intersection(map(get_name, filled)) - {get_volume_name(item.claim) for item in operations}:
+            print_err(f"Warning: These volumes get no copies: {', '.join(sorted(others))}.")
 
     def _run_job(self, step: Step) -> None:
         job = name_job(step.documents[0], self._release)

@@ -28,9 +28,9 @@ def name_job(document: Document, release: ProjectRelease) -> Document:
     return {**document, "metadata": {**document["metadata"], "name": name}}
 
 
-def clear_earlier_jobs(namespace: Namespace, release: ProjectRelease, timeout: float) -> None:
+def clear_earlier_jobs(namespace: Namespace, release: ProjectRelease | None, timeout: float) -> None:
     """Wait for the migration of an interrupted release, so that two never run together, and delete the old Jobs."""
-    own = {get_name(name_job(item, release)) for item in release.objects}
+    own = {get_name(name_job(item, release)) for item in release.objects} if release else set()
     deadline = time.monotonic() + timeout
     is_announced = False
     while True:

@@ -24,7 +24,6 @@ from fairlead_cli.deploy.session import Namespace, Session
 from fairlead_cli.deploy.traffic import read_tenancy
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import (
-    INCOMPLETE_ANNOTATION,
     PLACEMENT_LABEL,
     build_object,
     get_label,
@@ -37,6 +36,7 @@ from fairlead_wire.errors import Problem, Refused
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_list
 from fairlead_wire.protocol import acme
 from fairlead_wire.protocol.holding import CAPABILITY_ANNOTATION
+from fairlead_wire.protocol.projects import INCOMPLETE_ANNOTATION
 from fairlead_wire.reasons import Reason
 
 QUOTA_ADVICE = "Request less, or ask a fleet admin to raise the tenant's `memory`, `cpu`, `storage` or `pods`"
@@ -134,10 +134,7 @@ def _check_claims(project: str, objects: Sequence[Document], live: Mapping[Objec
             advice = f"Create it with `{command} --create`, or remove `external`."
             yield Problem(f"volume {name}", f"This external volume does not exist. {advice}")
         elif INCOMPLETE_ANNOTATION in get_annotations(live.get((CLAIM, name))):
-            advice = (
-                f"Repeat it with `{command} --replace` and the same `--owner`. If you have restored the volume, "
-                f"run `kubectl -n {project} annotate pvc {name} {INCOMPLETE_ANNOTATION}-`."
-            )
+            advice = f"Repeat it with `{command} --replace` and the same `--owner`, or run `fairlead app restore`."
             yield Problem(f"volume {name}", f"A copy into this volume was interrupted. {advice}")
 
 

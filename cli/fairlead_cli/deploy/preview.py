@@ -8,7 +8,8 @@ from dataclasses import replace
 from fairlead_cli.deploy.decisions.changes import Action, Step, Undo, build_step, format_name
 from fairlead_cli.deploy.rollout import Outcome
 from fairlead_cli.deploy.translation.findings import Note
-from fairlead_cli.deploy.waiting import WorkloadFailure
+from fairlead_cli.deploy.translation.objects import get_name
+from fairlead_cli.deploy.waiting import CRASH_FIX, WorkloadFailure
 from fairlead_cli.render.tables import format_table
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.reasons import Reason
@@ -50,6 +51,8 @@ def _list_rows(steps: Sequence[Step]) -> Iterator[tuple[str, ...]]:
         is_implied = step.kind == "Service" and (not step.is_change or step.service in changed)
         if step.action is Action.HOLD:
             yield step.action.value, "requests", step.service, step.details, ""
+        elif step.action is Action.COPY:
+            yield step.action.value, "volumes", ", ".join(map(get_name, step.documents)), step.details, ""
         elif step.action is Action.CHECK:
             for ingress in step.documents:
                 yield step.action.value, "hostname", format_name(build_step(step.action, ingress)), "", ""
@@ -81,8 +84,10 @@ def format_log_lines(service: str, lines: Sequence[str]) -> str:
     return "\n".join((f"Last log lines of {service}:", *(f"  {line}" for line in lines)))
 
 
-def build_release_error(number: int, failure: WorkloadFailure, outcome: Outcome, is_unfinished: bool) -> FairleadError:
-    """Return the error for a failed release, which states what runs now."""
+def build_release_error(
+    number: int, failure: WorkloadFailure, outcome: Outcome, is_unfinished: bool, restore_command: str
+) -> FairleadError:
+    """Return the error for a failed release, which states what runs now, and how to undo its changes to data."""
     sentences = [f"Release {number} failed in {failure.service}: {failure.cause.rstrip('.')}."]
     if second := outcome.undo_failure:
         sentences.append(f"The undo failed in {second.service}: {second.cause.rstrip('.')}.")
@@ -98,4 +103,8 @@ def build_release_error(number: int, failure: WorkloadFailure, outcome: Outcome,
         sentences.append(f"The new image of {kept} stays, because it may have upgraded the files in its volume.")
     if outcome.started_jobs:
         sentences.append(f"The changes that {', '.join(outcome.started_jobs)} made to data were not undone.")
-    return FairleadError(" ".join(sentences), failure.fix, reason=Reason.RELEASE_FAILED)
+    fix = failure.fix
+    if restore_command:  # A second run of a failed migration can repeat its damage.
+        restore = f"To return the data and the site to their state before this release, run `{restore_command}`."
+        fix = restore if fix == CRASH_FIX else f"{restore} Afterward: {fix}"
+    return FairleadError(" ".join(sentences), fix, reason=Reason.RELEASE_FAILED)

@@ -29,6 +29,7 @@ class ProjectSummary:
     unready_services: list[str] = field(default_factory=list)
     hostnames: list[str] = field(default_factory=list)
     volumes: list[str] = field(default_factory=list)
+    oldest_copy_time: str | None = None
 
     def add(self, document: Document) -> None:
         """Add one of the project's objects."""

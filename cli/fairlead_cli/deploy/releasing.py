@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from fairlead_cli.deploy.cron_suspension import resume_cron_jobs
-from fairlead_cli.deploy.decisions.changes import CHANGING_ACTIONS, Action, Step, list_sites
-from fairlead_cli.deploy.decisions.releases import Observation, ProjectRelease
+from fairlead_cli.deploy.copies import ProjectCopies
+from fairlead_cli.deploy.decisions.changes import CHANGING_ACTIONS, Action, Step, list_sites, runs_job
+from fairlead_cli.deploy.decisions.marks import is_restored, list_missing_jobs
+from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRelease
 from fairlead_cli.deploy.decisions.steps import plan_steps
 from fairlead_cli.deploy.decisions.stores import find_data_images, list_downgrades
 from fairlead_cli.deploy.history import History
+from fairlead_cli.deploy.pausing import resume_cron_jobs
 from fairlead_cli.deploy.planning import try_release
 from fairlead_cli.deploy.preview import (
     build_release_error,
@@ -26,7 +28,8 @@ from fairlead_cli.deploy.session import Namespace, Session
 from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult, read_statuses
 from fairlead_cli.deploy.traffic import review_traffic
 from fairlead_cli.deploy.translation.findings import Note
-from fairlead_cli.deploy.waiting import Waiter, WorkloadFailure
+from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label
+from fairlead_cli.deploy.waiting import JOB_RUNNING, Waiter, WorkloadFailure
 from fairlead_cli.framework.output import OutputFormat, choose_writer, print_document
 from fairlead_cli.framework.prompts import confirm_on_terminal, require_consent
 from fairlead_cli.render.console import print_err
@@ -44,6 +47,7 @@ class ReleaseOptions:
     yes: bool
     is_dry_run: bool
     output: OutputFormat
+    makes_copies: bool = True
 
 
 @dataclass(frozen=True)
@@ -60,46 +64,72 @@ class Draft:
 
 
 class Releaser:
-    """Takes one release from its preview to its outcome. The namespace is locked, except in a dry run."""
+    """Takes one release from its preview to its outcome. The namespace is locked, except in a dry run.
 
-    def __init__(self, session: Session, namespace: Namespace, history: History, options: ReleaseOptions) -> None:
+    `fields` are added to the JSON output.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        namespace: Namespace,
+        history: History,
+        options: ReleaseOptions,
+        fields: Mapping[str, Any] | None = None,
+    ) -> None:
         self._session = session
         self._namespace = namespace
         self._history = history
         self._options = options
         self._write = choose_writer(options.output)
-        self._result: dict[str, Any] = {"project": namespace.name, "cluster": session.access.cluster}
+        self._result: dict[str, Any] = {"project": namespace.name, "cluster": session.access.cluster, **(fields or {})}
 
-    def release(self, draft: Draft, observed: Observation) -> bool:
+    def preview(self, draft: Draft, observed: Observation) -> dict[str, Any]:
+        """Print the steps of a release, and return them for JSON. Raises `Refused`."""
+        draft, steps, _ = self._plan(draft, observed)
+        self._show_preview(draft, steps, is_unchanged=False)
+        return dict(to_plain_values(self._result))
+
+    def release(self, draft: Draft, observed: Observation, is_previewed: bool = False) -> bool:
         """Preview and apply a release. Return whether it changed anything. Raises `FairleadError`."""
+        draft, steps, is_unchanged = self._plan(draft, observed)
+        if not is_previewed:
+            self._show_preview(draft, steps, is_unchanged)
+        if self._options.is_dry_run:
+            self._write("This was a dry run. Nothing was changed.")
+            self._print_result("planned")
+        elif is_unchanged:
+            self._check_unchanged(draft.release, steps)
+        else:
+            self._confirm(draft.risks, steps)
+            self._roll_out(draft.release, steps)
+        return not (self._options.is_dry_run or is_unchanged)
+
+    def _plan(self, draft: Draft, observed: Observation) -> tuple[Draft, list[Step], bool]:
+        """Return the numbered release, its steps, and whether it is the current release."""
         release = replace(draft.release, stages=to_plain_values(draft.release.stages))
         release = replace(release, data_images=find_data_images(self._history, observed))
         objects = list(release.objects)
         observed = try_release(self._session, self._namespace, objects, observed)
         steps = plan_steps(self._history, release, observed)
+        if not self._options.makes_copies:
+            steps = [step for step in steps if step.action is not Action.COPY]
         current = self._find_equal_release(release, steps)
         traffic = review_traffic(self._namespace, objects, observed.tenancy.is_tenant)
         risks = [] if current else [*draft.risks, *list_downgrades(release, self._history), *traffic.warnings]
+        lacking = () if current or release.jobs else list_missing_jobs(self._history, release, observed)
+        if names := ", ".join(get_label(job, SERVICE_LABEL) for job in lacking):
+            risks.append(f"That release's {names} has not run on the present data, and a rollback runs no job.")
         description = release.description or summarize_steps(steps)
-        number = self._choose_number(release)
+        number = self._choose_number(release, any(map(is_restored, observed.select(CLAIM))))
         release = current or replace(release, number=number, user=self._session.user, description=description)
-        draft = Draft(release, [*draft.notes, *traffic.notes], risks, draft.read_files)
-        self._show_preview(draft, steps, is_unchanged=current is not None)
-        if self._options.is_dry_run:
-            self._write("This was a dry run. Nothing was changed.")
-            self._print_result("planned")
-        elif current:
-            self._check_unchanged(current, steps)
-        else:
-            self._confirm(risks, steps)
-            self._roll_out(release, steps)
-        return not (self._options.is_dry_run or current)
+        self._result["release"] = release.number
+        return Draft(release, [*draft.notes, *traffic.notes], risks, draft.read_files), steps, current is not None
 
     def _show_preview(self, draft: Draft, steps: Sequence[Step], is_unchanged: bool) -> None:
         number = draft.release.number
         warnings = [*(step.warning for step in steps if step.warning), *draft.risks]
         self._result |= {
-            "release": number,
             "files": draft.read_files,
             "changes": [_describe_step(step) for step in steps if step.action in _OBJECT_ACTIONS],
             "notes": list(map(asdict, draft.notes)),
@@ -115,18 +145,20 @@ class Releaser:
     def _find_equal_release(self, draft: ProjectRelease, steps: Sequence[Step]) -> ProjectRelease | None:
         """Return the current release if the draft and the cluster both match it."""
         current = self._history.current
-        if current is None or self._history.is_interrupted or any(step.is_change for step in steps):
+        if current is None or self._history.is_interrupted or any(step.is_change or runs_job(step) for step in steps):
             return None
         has_same_hosts = draft.hosts == self._history.releases[-1].hosts
         return current if has_same_hosts and draft.has_objects_of(current) and draft.has_inputs_of(current) else None
 
-    def _choose_number(self, draft: ProjectRelease) -> int:
-        """Return the next number, or that of an interrupted release with the same content."""
+    def _choose_number(self, draft: ProjectRelease, has_restored_data: bool) -> int:
+        """Return the next number, or that of an interrupted release whose content and data are the same."""
         latest = self._history.latest
         if latest is None:
             return 1
         is_equal = draft.has_objects_of(latest) and draft.has_inputs_of(latest) and draft.hosts == latest.hosts
-        return latest.number if is_equal and self._history.is_interrupted else latest.number + 1
+        return (
+            latest.number if is_equal and self._history.is_interrupted and not has_restored_data else latest.number + 1
+        )
 
     def _confirm(self, risks: Sequence[str], steps: Sequence[Step]) -> None:
         needs_consent = bool(risks) or any(step.needs_consent for step in steps)
@@ -148,7 +180,8 @@ class Releaser:
 
     def _roll_out(self, release: ProjectRelease, steps: Sequence[Step]) -> None:
         try:
-            outcome = Rollout(self._namespace, self._history, self._options.timeout, steps).run(release)
+            copies = ProjectCopies(self._session, self._namespace.name)
+            outcome = Rollout(self._namespace, self._history, copies, self._options.timeout, steps).run(release)
         except (KeyboardInterrupt, FairleadError) as error:
             if self._history.is_interrupted:
                 prefix = "\n" if isinstance(error, KeyboardInterrupt) else ""
@@ -158,8 +191,14 @@ class Releaser:
                 )
             raise
         if outcome.failure:
+            command = ""
+            has_changed_data = bool(outcome.started_jobs or outcome.kept_stores)
+            if outcome.has_copy and has_changed_data and outcome.failure.code != JOB_RUNNING:
+                target = f"-p {self._namespace.name} --cluster {self._session.access.cluster}"
+                command = f"fairlead app restore --before-release {release.number} {target}"
+            self._result["restore_command"] = command or None
             self._report_failure(outcome.failure, outcome)
-            raise build_release_error(release.number, outcome.failure, outcome, self._history.is_interrupted)
+            raise build_release_error(release.number, outcome.failure, outcome, self._history.is_interrupted, command)
         self._complete_release(release, outcome.sites, "deployed", f"Release {release.number} is running.")
 
     def _complete_release(self, release: ProjectRelease, sites: Sequence[SiteResult], state: str, summary: str) -> None:
@@ -185,8 +224,8 @@ class Releaser:
         self._print_result("failed", failure=asdict(failure), restored_release=restored, sites=sites)
 
     def _print_result(self, state: str, **fields: object) -> None:
-        defaults: dict[str, object] = {"sites": [], "failure": None, "restored_release": None}
-        print_document(self._options.output, to_plain_values({**self._result, "state": state, **defaults, **fields}))
+        defaults: dict[str, object] = {"sites": [], "failure": None, "restored_release": None, "restore_command": None}
+        print_document(self._options.output, to_plain_values({**defaults, **self._result, "state": state, **fields}))
 
 
 def _describe_step(step: Step) -> dict[str, object]:

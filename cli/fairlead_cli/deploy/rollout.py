@@ -10,8 +10,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from fairlead_cli.deploy.copies import ProjectCopies
 from fairlead_cli.deploy.decisions.changes import Action, Step, list_sites
-from fairlead_cli.deploy.decisions.releases import Observation, ProjectRelease, ReleaseState, get_key, is_store
+from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRelease, ReleaseState, get_key, is_store
 from fairlead_cli.deploy.decisions.rollback import draft_undo
 from fairlead_cli.deploy.decisions.steps import plan_steps
 from fairlead_cli.deploy.decisions.stores import find_data_images
@@ -34,7 +35,8 @@ class Outcome:
     """The result of a release. The fields after `failure` describe its undo.
 
     `restored` is the number of the release that runs again, or 0. `undo_failure` is set if that release is not ready
-    either. `started_jobs` has the jobs whose effects remain. `kept_stores` keep their new image.
+    either. `started_jobs` has the jobs whose effects remain. `kept_stores` keep their new image. With
+    `has_copy`, the volumes were copied before those changes.
     """
 
     sites: Sequence[SiteResult] = ()
@@ -43,6 +45,7 @@ class Outcome:
     restored: int = 0
     undo_failure: WorkloadFailure | None = None
     kept_stores: Sequence[str] = ()
+    has_copy: bool = False
 
 
 def observe_settled(namespace: Namespace, history: History, failed_service: str = "") -> Observation:
@@ -65,7 +68,10 @@ def observe_settled(namespace: Namespace, history: History, failed_service: str 
 class Rollout:
     """Applies one release to a locked namespace."""
 
-    def __init__(self, namespace: Namespace, history: History, timeout: float, steps: Sequence[Step]) -> None:
+    def __init__(
+        self, namespace: Namespace, history: History, copies: ProjectCopies, timeout: float, steps: Sequence[Step]
+    ) -> None:
+        self._copies = copies
         self._namespace = namespace
         self._history = history
         self._steps = steps
@@ -85,14 +91,22 @@ class Rollout:
                 reason=Reason.PLAN_CHANGED,
             )
         self._history.begin(release)
-        executor = self._create_executor(release)
+        executor = self._create_executor(release, self._history.releases[-1])
         try:
             for step in self._steps:
                 executor.run(step)
         except WorkloadFailure as failure:
             outcome = self._undo(release, failure)
-            return replace(outcome, sites=executor.sites, failure=failure, started_jobs=executor.started_jobs)
+            return replace(
+                outcome,
+                sites=executor.sites,
+                failure=failure,
+                started_jobs=executor.started_jobs,
+                has_copy=executor.has_copy,
+            )
         self._history.finish(release, ReleaseState.DEPLOYED)
+        if (executor.started_jobs or executor.has_copy) and self._namespace.list_objects(CLAIM):
+            self._copies.copy_after_change(release.number)
         self._clean_up()
         return Outcome(executor.sites)
 
@@ -102,9 +116,9 @@ class Rollout:
         existing = [item for item in list_sites(self._steps) if get_name(item) not in self._new_names]
         return read_statuses(self._namespace, existing) if self._history.current else {}
 
-    def _create_executor(self, release: ProjectRelease) -> Executor:
+    def _create_executor(self, release: ProjectRelease, marked: ProjectRelease) -> Executor:
         checker = SiteChecker(self._namespace, release.site_statuses, self._new_names)
-        return Executor(self._namespace, release, self._waiter, checker)
+        return Executor(self._namespace, self._history, release, marked, self._copies, self._waiter, checker)
 
     def _undo(self, release: ProjectRelease, failure: WorkloadFailure) -> Outcome:
         """Return to the previous release. A failed first release stays, so that the user can examine it."""
@@ -112,13 +126,15 @@ class Rollout:
         if failure.code == JOB_RUNNING:  # An undo could restart its database. The next run waits for the same Job.
             return outcome
         delete_jobs_that_wait(self._namespace)
+        if release.is_restore:  # The previous release does not fit the restored data.
+            return outcome
         if previous := self._history.current:
             print_err(f"{failure.service} has failed. Returning to release {previous.number}.")
             outcome = self._restore(release, previous, observe_settled(self._namespace, self._history, failure.service))
         else:
             own = set(map(get_key, release.objects))
             self._run_all(
-                release, [step for step in self._steps if step.action is Action.DELETE and step.key not in own]
+                release, release, [step for step in self._steps if step.action is Action.DELETE and step.key not in own]
             )
             if failure.code == EXITED:  # It may be a migration, which must not run again and again.
                 self._namespace.delete("Deployment", failure.service)
@@ -130,11 +146,15 @@ class Rollout:
         """Apply the previous release. If a store keeps its new image, the result is a new release."""
         undo, kept = draft_undo(self._history, previous, observed)
         observed, rejections = try_objects(self._namespace, list(undo.objects), observed)
-        steps = [step for step in plan_steps(self._history, undo, observed) if step.key not in rejections]
+        steps = [
+            step
+            for step in plan_steps(self._history, undo, observed)
+            if step.key not in rejections and step.action is not Action.COPY
+        ]
         if kept:
             self._history.begin(undo)
             self._history.finish(failed, ReleaseState.FAILED)
-        failure = self._run_all(undo, steps)
+        failure = self._run_all(undo, self._history.releases[-1] if kept else previous, steps)
         for (_, name), cause in rejections.items():
             failure = failure or WorkloadFailure(name, "object-rejected", cause, "")
         if kept and not failure:
@@ -143,9 +163,11 @@ class Rollout:
             self._history.finish(failed, ReleaseState.FAILED)
         return Outcome(restored=(undo if kept else previous).number, undo_failure=failure, kept_stores=kept)
 
-    def _run_all(self, release: ProjectRelease, steps: Sequence[Step]) -> WorkloadFailure | None:
+    def _run_all(
+        self, release: ProjectRelease, marked: ProjectRelease, steps: Sequence[Step]
+    ) -> WorkloadFailure | None:
         """Run the steps in spite of failures, and return the first. Only a writer that does not stop ends them."""
-        executor = self._create_executor(release)
+        executor = self._create_executor(release, marked)
         failures: list[WorkloadFailure] = []
         for step in steps:
             try:

@@ -15,15 +15,17 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from fairlead_cli.deploy.cron_suspension import resume_cron_jobs, suspend_cron_jobs
-from fairlead_cli.deploy.decisions.releases import CLAIM, get_key
+from fairlead_cli.deploy.copies import ProjectCopies, get_volume_name
+from fairlead_cli.deploy.decisions.marks import read_mark
+from fairlead_cli.deploy.decisions.releases import CLAIM
+from fairlead_cli.deploy.decisions.restore_points import ID_LENGTH
 from fairlead_cli.deploy.deployment import read_limits
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.kubectl import open_exec_command
+from fairlead_cli.deploy.pausing import resume_services, stop_services
 from fairlead_cli.deploy.session import Namespace, Session
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import (
-    INCOMPLETE_ANNOTATION,
     build_object,
     get_name,
     get_pod_template,
@@ -36,6 +38,7 @@ from fairlead_cli.render.console import print_err
 from fairlead_wire.display.sizes import format_size
 from fairlead_wire.errors import FairleadError, Missing, Overdue, Refused
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field, is_pod_ready
+from fairlead_wire.protocol.projects import INCOMPLETE_ANNOTATION, MARK_ANNOTATION, CopyPurpose, DataMark
 from fairlead_wire.reasons import Reason
 
 HELPER = "fairlead-copy"
@@ -81,11 +84,15 @@ class VolumeCopy:
     owner: tuple[int, int] | None
     replaces: bool
     timeout: float
+    makes_copies: bool = True
 
     def run(self) -> int:
         """Copy the directory, and return the number of bytes. Raises `FairleadError`."""
+        copies = ProjectCopies(self.session, self.namespace.name)
         with self._run_helper():
             self._require_empty()
+            if self.replaces and self.makes_copies and self._execute(_LIST):
+                self._save_contents(copies)
             try:
                 size = self._upload()
             except BaseException:
@@ -100,7 +107,25 @@ class VolumeCopy:
                 f"Run `fairlead app logs {failure.service}`. If it cannot access the files, copy them with `--owner`.",
                 reason=Reason.RELEASE_FAILED,
             ) from None
+        print_err("Creating a copy of the new contents.")
+        copies.copy_after_change(waits=True)
         return size
+
+    def _save_contents(self, copies: ProjectCopies) -> None:
+        print_err("Creating a copy of the present contents.")
+        try:
+            operations = copies.wait(copies.start(CopyPurpose.BEFORE_REPLACEMENT))
+            own = next((item for item in operations if get_volume_name(item.claim) == self.volume), None)
+            if own is None:
+                raise Refused("The volume gets no copies.")
+        except FairleadError as error:
+            raise Refused(
+                f"Cannot keep the present contents of volume {self.volume}. Nothing was changed. {error.message}",
+                f"{error.next_step} To delete the contents permanently, add `--no-copy`.".lstrip(),
+                reason=error.reason,
+            ) from None
+        command = f"fairlead app restore {own.backup.instant[:ID_LENGTH]} -p {self.namespace.name}"
+        print_err(f"To return to them within a week, run `{command}`.")
 
     def _discard_upload(self) -> None:
         """Delete what remains of an upload. A database does not initialize a directory that has other files."""
@@ -111,7 +136,7 @@ class VolumeCopy:
         if not self.replaces and self._execute(_LIST):
             raise Refused(
                 f"Volume {self.volume} is not empty. Nothing was changed.",
-                "Add `--replace` to delete its contents permanently.",
+                "Add `--replace` to replace its contents.",
             )
 
     @contextmanager
@@ -138,15 +163,10 @@ class VolumeCopy:
         """Stop the volume's services, move the upload into place, start the services, and return their Deployments."""
         namespace = self.namespace
         users = self._list_users("Deployment")
-        # A killed copy leaves 0 replicas, so the release has the number.
-        current = History(namespace).current
-        released = {get_key(item): item for item in (current.objects if current else ())}
+        workloads = [*users, *self._list_users("CronJob")]
         is_intact = INCOMPLETE_ANNOTATION not in get_annotations(namespace.get(CLAIM, self.volume))
         try:
-            suspend_cron_jobs(namespace, self._list_users("CronJob"))
-            for deployment in users:
-                print_err(f"Stopping {get_name(deployment)}.")
-                namespace.scale(get_name(deployment), 0)
+            stop_services(namespace, workloads)
             self._wait_until(lambda: not self._list_other_pods(), f"no other pod uses volume {self.volume}")
             self._require_empty()  # A service may have written a file during the upload.
             is_intact = False
@@ -157,18 +177,17 @@ class VolumeCopy:
         finally:
             if is_intact:
                 self._discard_upload()
+                resume_services(namespace, workloads)
             else:
                 print_err("The volume may be incomplete, so its services stay stopped. Copy again with --replace.")
-            for deployment in users if is_intact else ():
-                replicas = (
-                    deployment["spec"]["replicas"] or released.get(get_key(deployment), deployment)["spec"]["replicas"]
-                )
-                namespace.scale(get_name(deployment), replicas)
-            resume_cron_jobs(namespace, self._list_users("CronJob") if is_intact else ())
         return users
 
     def _mark_incomplete(self, value: str | None) -> None:
-        self.namespace.patch(CLAIM, self.volume, {"metadata": {"annotations": {INCOMPLETE_ANNOTATION: value}}})
+        annotations = {INCOMPLETE_ANNOTATION: value}
+        if value:  # The next release runs its jobs on the new data, even if nothing else has changed.
+            mark = read_mark(self.namespace.get(CLAIM, self.volume) or {}) or DataMark()
+            annotations[MARK_ANNOTATION] = str(DataMark(mark.release))
+        self.namespace.patch(CLAIM, self.volume, {"metadata": {"annotations": annotations}})
 
     def _list_users(self, kind: str) -> list[Document]:
         return [item for item in self.namespace.list_objects(kind) if self._is_user(get_pod_template(item))]

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
+from fairlead_cli.deploy.copies import read_volumes
 from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease, ReleaseState, get_key
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.session import Namespace, Session
 from fairlead_cli.deploy.translation.objects import get_name
-from fairlead_cli.framework.options import run_with_client
-from fairlead_cli.recovery.volume_listing import list_volumes
 from fairlead_wire.errors import FairleadError, Missing, Refused
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
 from fairlead_wire.reasons import Reason
@@ -56,8 +55,7 @@ def list_restorable(session: Session, project: str, volumes: Sequence[str]) -> l
     """Return the volumes that are known to have a verified copy, which outlasts their deletion."""
     if volumes and session.has_controller:
         with suppress(FairleadError):
-            listing = run_with_client(session.context, lambda client: list_volumes(client, session.access.cluster))
-            copies = ((item.claim, copy) for item in listing.volumes for copy in item.copies)
+            copies = ((item.claim, copy) for item in read_volumes(session) for copy in item.copies)
             claims = {claim for claim, copy in copies if copy.HasField("verify_time") and not copy.earlier_volume}
             return [volume for volume in volumes if f"{project}/{volume}" in claims]
     return []

@@ -38,9 +38,9 @@ SITE_FAILED = "site-failed"
 STILL_RUNNING = "still-running"
 SITE_FIX = "Correct the error, and deploy again. To check another page, set `x-fairlead.check_path`."
 _STUCK_PHASES = (PodPhase.PULL_FAILED, PodPhase.CONFIG_FAILED)
-_CRASH_FIX = "Correct the error, and deploy again."
+CRASH_FIX = "Correct the error, and deploy again."
 _FIXES = {
-    "crash-loop": _CRASH_FIX,
+    "crash-loop": CRASH_FIX,
     EXITED: 'A service must keep running. If it should run once, set `restart: "no"`.',
     "out-of-memory": "Raise the service's `mem_limit`.",
     "start-failed": "Correct the service's `command` or its mounts.",
@@ -146,6 +146,16 @@ class Waiter:
             fix = "If a server is lost, run `fairlead status`. Otherwise, delete that workload, and deploy again."
             raise WorkloadFailure(get_label(successor, SERVICE_LABEL), STILL_RUNNING, cause, fix)
 
+    def wait_for_no_pods(self) -> None:
+        """Return when all pods of the project have ended. Raises `WorkloadFailure`."""
+        if remaining := self._poll(
+            lambda: list(filter(can_run, self.namespace.list_objects("Pod"))), "the services to stop"
+        ):
+            cause = f"Pod {get_name(remaining[0])} is still running after {self.timeout:.0f} s"
+            raise WorkloadFailure(
+                get_label(remaining[0], SERVICE_LABEL), STILL_RUNNING, cause, "Run `fairlead status`."
+            )
+
     def wait_for_image(self, service: str, pod: Document) -> None:
         """Return when the container of a pod that only pulls an image has been created. Raises `WorkloadFailure`."""
         stuck_at = time.monotonic() + STUCK_SECONDS
@@ -200,9 +210,7 @@ class Waiter:
     def _diagnose(self, workload: Document, pods: Sequence[Document]) -> WorkloadFailure:
         service = get_label(workload, SERVICE_LABEL)
         if rejection := _find_rejection(workload):
-            fix = (
-                f"{QUOTA_ADVICE}. An update also needs quota for the new pods." if "quota" in rejection else _CRASH_FIX
-            )
+            fix = f"{QUOTA_ADVICE}. An update also needs quota for the new pods." if "quota" in rejection else CRASH_FIX
             return WorkloadFailure(service, "pod-rejected", rejection, fix)
         if workload["kind"] == "Job" and (failure := self._diagnose_job(service, pods)):
             return failure
@@ -231,7 +239,7 @@ class Waiter:
                 if ended := get_map(status, "state", "terminated"):
                     is_killed = ended.get("reason") == "OOMKilled"
                     cause = "it ran out of memory" if is_killed else f"it exited with code {ended.get('exitCode')}"
-                    fix = _FIXES["out-of-memory"] if is_killed else _CRASH_FIX
+                    fix = _FIXES["out-of-memory"] if is_killed else CRASH_FIX
                     lines = self._read_logs(pod, status["name"]) or ended.get("message", "").splitlines()
                     return WorkloadFailure(service, "job-failed", cause, fix, lines)
                 if "running" in get_map(status, "state"):

@@ -14,6 +14,8 @@ MANAGER_LABEL = "app.kubernetes.io/managed-by"
 MARK_ANNOTATION = "fairlead.dev/data-mark"
 RESTORED_ANNOTATION = "fairlead.dev/restored"
 """Is on a claim from the replacement of its data until the next release."""
+INCOMPLETE_ANNOTATION = "fairlead.dev/incomplete-copy"
+"""Is on a claim while `fairlead app copy` replaces its contents."""
 MAX_MARK_LENGTH = 4096
 
 

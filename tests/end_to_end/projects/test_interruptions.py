@@ -6,11 +6,11 @@ import signal
 
 import pytest
 
-from fairlead_cli.deploy.cron_suspension import SUSPENDED_ANNOTATION
-from fairlead_cli.deploy.translation.objects import INCOMPLETE_ANNOTATION
+from fairlead_cli.deploy.pausing import SUSPENDED_ANNOTATION
 from fairlead_cli.lab.host import docker
 from fairlead_testing.lab.deploy_lab import LAB
 from fairlead_testing.lab.workloads import eventually
+from fairlead_wire.protocol.projects import INCOMPLETE_ANNOTATION
 
 pytestmark = pytest.mark.timeout(900)
 COMPOSE = """

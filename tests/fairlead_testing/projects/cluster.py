@@ -61,7 +61,8 @@ class Cluster:
     """Has the interface of `ApiClient`. `clock` replaces the module `time`.
 
     `started` has the service and the image of each container that has run. `visits` counts the results of a visitor who
-    requests `visited` in each tick. `violations` has each broken promise.
+    requests `visited` in each tick. `violations` has each broken promise. A job adds its image to the `contents` of
+    the volume `db`.
     """
 
     access = SimpleNamespace(servers={"a": {"server": "https://192.0.2.1:6443"}})
@@ -76,6 +77,7 @@ class Cluster:
         self.seconds_until_kill = None
         self.started = []
         self.data_images = defaultdict(list)
+        self.contents = defaultdict(list)
         self.violations = []
         self.visited = ""
         self.visits = Counter()
@@ -107,9 +109,9 @@ class Cluster:
 
     def send(self, method, path, body, content_type="", patience=0, before_attempt=None):
         kind, name, query = self._parse(path)
-        if self.writes_until_kill is not None and "dryRun" not in query:
-            self.writes_until_kill -= 1
-        self._check_alive()
+        self.count_write("dryRun" in query)
+        if path.endswith("/scale"):
+            kind, name = "Deployment", kind
         live = self.objects[kind].get(name)
         if method == "DELETE":
             return self.delete(kind, name)
@@ -129,6 +131,11 @@ class Cluster:
             self._note_record(result, live)
             self.objects[kind][name] = result
         return copy.deepcopy(result)
+
+    def count_write(self, is_dry_run):
+        if self.writes_until_kill is not None and not is_dry_run:
+            self.writes_until_kill -= 1
+        self._check_alive()
 
     def read_lines(self, path):
         return ["Traceback"]
@@ -325,6 +332,10 @@ class Cluster:
         else:
             if "started" not in times:
                 times["started"] = self.now
+                if get_label(pod, SERVICE_LABEL) == "migrate":
+                    self.contents["db"].append(container["image"])
+                for claim in list_writable_claims(spec) & self.objects["PersistentVolumeClaim"].keys():
+                    self.objects["PersistentVolumeClaim"][claim]["spec"]["volumeName"] = claim
                 self.started.append((get_label(pod, SERVICE_LABEL), container["image"]))
             self._run_container(pod, container)
 

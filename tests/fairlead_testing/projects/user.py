@@ -2,11 +2,12 @@
 
 import io
 import json
-from contextlib import redirect_stdout
+from contextlib import nullcontext, redirect_stdout
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
-from fairlead_cli.deploy import executor, history, jobs, planning, rollout, site_checks, waiting
+from fairlead_cli.deploy import executor, history, jobs, planning, restoring, rollout, site_checks, waiting
 from fairlead_cli.deploy.decisions.rollback import draft_rollback
 from fairlead_cli.deploy.deployment import draft_release
 from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
@@ -15,6 +16,7 @@ from fairlead_cli.deploy.translation.inputs import Image, Project, Target
 from fairlead_cli.framework import prompts
 from fairlead_cli.framework.output import OutputFormat
 from fairlead_testing.projects.cluster import Killed
+from fairlead_testing.projects.volumes import VolumeService
 from fairlead_wire.errors import FairleadError
 
 HOST = "shop.test"
@@ -44,7 +46,14 @@ class User:
     def __init__(self, cluster, monkeypatch, project="shop"):
         self.cluster = cluster
         self.namespace = Namespace(cluster, project)
-        self._session = SimpleNamespace(access=SimpleNamespace(cluster="main"), user="ann", own_namespaces=())
+        self._session = SimpleNamespace(
+            access=SimpleNamespace(cluster="main"), user="ann", own_namespaces=(), context=None
+        )
+        self._session.open_namespace = lambda _: self.namespace
+        self.volumes = VolumeService(cluster, monkeypatch, project)
+        self.makes_copies = True
+        monkeypatch.setattr(restoring, "ProjectRegistry", MagicMock())
+        monkeypatch.setattr(restoring, "lock_project", lambda namespace, _: nullcontext(namespace))
         for module in (executor, history, jobs, planning, site_checks, waiting):
             monkeypatch.setattr(module, "time", cluster.clock)
         monkeypatch.setattr(site_checks, "_is_open", lambda host: True)
@@ -69,16 +78,30 @@ class User:
     def roll_back(self, number=0, *, yes=False, kill_after=None):
         return self.release(lambda stored, seen: Draft(*draft_rollback(stored, number, seen)), yes, False, kill_after)
 
-    def release(self, draft, yes=False, is_dry_run=False, kill_after=None):
-        """Run a command. With `kill_after`, its process is killed after that many changes."""
+    def restore(self, selection, *, keeps_release=False, yes=True, is_dry_run=False, kill_after=None):
         options = ReleaseOptions(TIMEOUT_SECONDS, yes, is_dry_run, OutputFormat.JSON)
+        command = restoring.ProjectRestore(self._session, self.namespace, selection, keeps_release, options)
+        return self._run(command.run, kill_after)
+
+    def fit(self):
+        return self._run(lambda: restoring.fit_project(self._session, self.namespace.name, TIMEOUT_SECONDS), None)
+
+    def release(self, draft, yes=False, is_dry_run=False, kill_after=None):
+        def command():
+            options = ReleaseOptions(TIMEOUT_SECONDS, yes, is_dry_run, OutputFormat.JSON, self.makes_copies)
+            stored = self.history
+            seen = rollout.observe_settled(self.namespace, stored)
+            Releaser(self._session, self.namespace, stored, options).release(draft(stored, seen), seen)
+
+        return self._run(command, kill_after)
+
+    def _run(self, command, kill_after):
+        """Run a command. With `kill_after`, its process is killed after that many changes."""
         error = None
         self.cluster.writes_until_kill = kill_after
         with redirect_stdout(io.StringIO()) as output:
             try:
-                stored = self.history
-                seen = rollout.observe_settled(self.namespace, stored)
-                Releaser(self._session, self.namespace, stored, options).release(draft(stored, seen), seen)
+                command()
             except (FairleadError, Killed) as caught:
                 error = caught
         self.cluster.writes_until_kill = self.cluster.seconds_until_kill = None

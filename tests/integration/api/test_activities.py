@@ -65,7 +65,7 @@ def test_status_and_dashboard_list_the_activities_that_a_user_may_see(release_mo
 @pytest.mark.parametrize(("errors", "code"), [({}, 0), ({"bind": Refused("No claim.")}, 1)])
 def test_status_waits_for_a_move(release_move, world, fairlead, monkeypatch, errors, code):
     world.errors = errors
-    monkeypatch.setattr("fairlead_cli.commands.volume_changes.print_err", lambda _: release_move())
+    monkeypatch.setattr("fairlead_cli.framework.volume_operations.print_err", lambda _: release_move())
     assert fairlead("rollout", "status", "--wait").code == code
     assert not any(item.is_running for item in world.list_operations())
 
@@ -78,7 +78,7 @@ def test_status_reports_a_failed_restore_instead_of_waiting_for_the_move(release
         store_operations(stored, replace(stored.clusters.get("lab"), phased=phased))
 
     beside.store(halt_restore)
-    monkeypatch.setattr("fairlead_cli.commands.volume_changes.print_err", pytest.fail)
+    monkeypatch.setattr("fairlead_cli.framework.volume_operations.print_err", pytest.fail)
     assert fairlead("rollout", "status", "--wait").code == 1
 
 

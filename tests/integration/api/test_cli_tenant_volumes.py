@@ -158,7 +158,7 @@ def test_an_interrupted_restore_can_be_canceled_by_the_member_or_an_admin(
 
     world.errors["stage"] = Unreachable(FAULT)
     with monkeypatch.context() as patch:
-        patch.setattr(volume_changes, "print_err", interrupt_wait)
+        patch.setattr("fairlead_cli.framework.volume_operations.print_err", interrupt_wait)
         result = world.member("restore data -y")
         watch, cancel = re.findall("`fairlead [^`]*volume (.+?)`", result.err)
         assert (result.code, world.member(watch).code) == (130, 130)

@@ -104,7 +104,9 @@ def test_a_stuck_move_can_be_interrupted_and_canceled(
 ) -> None:
     world.errors["stage"] = Unreachable("No bucket.")
     with monkeypatch.context() as patch:
-        patch.setattr(volume_changes, "print_err", lambda line: "No bucket." in line and interrupt())
+        patch.setattr(
+            "fairlead_cli.framework.volume_operations.print_err", lambda line: "No bucket." in line and interrupt()
+        )
         result = fairlead("volume", "move", DATA.claim, "--to", "lab-3", "-y")
         watch, cancel = re.findall("`fairlead volume (.+?)`", result.err)
         assert (result.code, fairlead("volume", *watch.split()).code) == (130, 130)

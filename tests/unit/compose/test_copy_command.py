@@ -15,7 +15,7 @@ def copy(monkeypatch, tmp_path):
     claims = [{"metadata": {"name": name}} for name in ("db", "dir-uploads")]
     namespace = SimpleNamespace(name="shop", list_objects=lambda kind, selector: claims, get=lambda kind, name: None)
     monkeypatch.setattr(commands, "require_kubectl", lambda: None)
-    monkeypatch.setattr(commands, "_open_project", lambda *arguments: (None, namespace))
+    monkeypatch.setattr(commands, "open_project", lambda *arguments: (None, namespace))
 
     def run(*arguments, releases=(1,)):
         monkeypatch.setattr(volume_copy, "History", lambda _: SimpleNamespace(releases=releases))

@@ -45,7 +45,7 @@ def user(monkeypatch):
     ]
     monkeypatch.setattr(volume_removal, "run_with_client", Mock(return_value=ListVolumesResponse(volumes=volumes)))
     monkeypatch.setattr(projects, "time", user.cluster.clock)
-    monkeypatch.setattr(commands, "_open_project", lambda *_: (session, user.namespace))
+    monkeypatch.setattr(commands, "open_project", lambda *_: (session, user.namespace))
     monkeypatch.setattr(commands, "lock_project", lambda namespace, _: nullcontext(namespace))
     monkeypatch.setattr(commands, "ProjectRegistry", Mock())
     return user

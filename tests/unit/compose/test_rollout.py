@@ -98,7 +98,7 @@ def test_writer_that_never_stops_gets_no_successor(user, cluster):
 
 
 @pytest.mark.parametrize("finish", ["deploy", "rollback"])
-@pytest.mark.parametrize("writes", range(2, 20, 2))
+@pytest.mark.parametrize("writes", range(2, 26, 3))
 def test_interrupted_rename_is_finished_or_undone(user, cluster, writes, finish):
     user.deploy(build_shop())
     renamed = build_shop("shop:2", db="postgres", web="site")
@@ -146,7 +146,7 @@ def test_image_is_pulled_before_the_old_pod_stops(user, cluster):
     assert find_pod(cluster, "web") == old
 
 
-@pytest.mark.parametrize("writes", range(2, 10))
+@pytest.mark.parametrize("writes", range(3, 11))
 def test_interrupted_hold_ends_without_another_command(user, cluster, writes):
     site = {"web": build_shop()["web"]}
     user.deploy(site)
@@ -207,7 +207,7 @@ def test_site_that_failed_before_blocks_no_release_but_is_no_success(user, clust
 def test_site_that_an_interrupted_release_broke_is_rolled_back(user, cluster):
     user.deploy(build_shop(**HEALTH_CHECK))
     broken = break_site(build_shop(**HEALTH_CHECK))
-    assert user.deploy(broken, kill_after=9).was_killed
+    assert user.deploy(broken, kill_after=14).was_killed
     cluster.run_for(30)
     assert cluster.request(HOST) == 500
     assert (user.deploy(broken).restored_release, cluster.request(HOST)) == (1, 200)
@@ -238,7 +238,7 @@ def test_undo_keeps_the_new_image_of_a_store_as_a_new_release(user, cluster, db)
 def test_store_that_refuses_its_data_returns_to_the_image_that_last_ran(user, cluster):
     user.deploy(build_shop())
     assert user.deploy(build_shop(database="postgres:18-crash")).restored_release == 1
-    assert user.deploy(build_shop(database="postgres:17"), kill_after=6).was_killed
+    assert user.deploy(build_shop(database="postgres:17"), kill_after=9).was_killed
     cluster.run_for(30)
     assert user.deploy(build_shop(database="postgres:18-crash")).restored_release == 5
     assert (user.list_running()["db"], cluster.data_images["db"][-2:]) == ("postgres:17", ["postgres:17"] * 2)
@@ -271,7 +271,7 @@ def test_lower_version_of_a_store_needs_consent(user, tag, is_refused):
 def test_earlier_image_of_the_same_tag_needs_consent(user, cluster):
     old, new = (build_shop() | {"db": {**build_shop()["db"], "x-digest": digest}} for digest in ("@1", "@2"))
     user.deploy(old)
-    assert user.deploy(new, kill_after=6).was_killed
+    assert user.deploy(new, kill_after=9).was_killed
     cluster.run_for(30)
     assert (cluster.data_images["db"][-1], user.deploy(old).was_refused) == ("postgres:16@2", True)
 
@@ -280,7 +280,7 @@ def test_earlier_image_of_the_same_tag_needs_consent(user, cluster):
 def test_resumed_release_is_compared_with_the_site_before_the_interruption(user, cluster, before, after, state):
     user.deploy(build_shop())
     cluster.front_page = lambda pod: after if pod["spec"]["containers"][0]["image"] == "shop:2" else before
-    assert user.deploy(build_shop("shop:2"), kill_after=9).was_killed
+    assert user.deploy(build_shop("shop:2"), kill_after=14).was_killed
     cluster.run_for(30)
     assert user.deploy(build_shop("shop:2")).state == state
 
@@ -322,7 +322,7 @@ def test_rollback_returns_to_what_ran_before_and_runs_no_migration(user, cluster
 def test_rollback_undoes_an_unfinished_release_and_repeats_an_unfinished_rollback(user):
     for version in "12":
         user.deploy(build_shop(f"shop:{version}"))
-    user.deploy(build_shop("shop:3"), kill_after=8)
+    user.deploy(build_shop("shop:3"), kill_after=13)
     user.roll_back()
     assert user.list_running()["web"] == "shop:2"
     assert user.roll_back(kill_after=2).was_killed

@@ -30,7 +30,9 @@ DATA = model.Volume("shop/db", "pvc-1", "lab-4", "/volumes/db")
 CACHE = model.Volume("shop/cache", "pvc-2", "lab-4", "/volumes/cache")
 COPY = model.VolumeBackup("c" * 64, NOW - 600, model.BackupMethod.FREEZE, 2048, 4096, verified_at=NOW)
 BACKUP = replace(COPY, id="b" * 64, created_at=NOW - 7200)
-ON_NODE = model.VolumeRepository("volumes/lab/lab-2+abc", DATA, (COPY, replace(COPY, created_at=NOW - 4200)))
+ON_NODE = model.VolumeRepository(
+    "volumes/lab/lab-2+abc", DATA, (COPY, replace(COPY, id="d" * 64, created_at=NOW - 4200))
+)
 INVENTORY = model.VolumeInventory((DATA, CACHE), (ON_NODE, model.VolumeRepository("volumes/lab/db", DATA, (BACKUP,))))
 HEALTH = (CopyHealth(DATA, COPY, "lab-2"), CopyHealth(CACHE, None, "", "has no copy"))
 

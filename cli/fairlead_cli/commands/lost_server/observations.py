@@ -13,10 +13,11 @@ from fairlead.api.v1 import clusters_pb2, nodes_pb2, volumes_pb2
 from fairlead_cli.commands.install import open_servers
 from fairlead_cli.commands.lost_server.options import RestoreOptions
 from fairlead_cli.commands.node.impact import NODE_FORGOTTEN_EVENT, find_departure_event
-from fairlead_cli.commands.volume_changes import PATIENCE_SECONDS, RETRY_SECONDS, send_request
+from fairlead_cli.commands.volume_changes import PATIENCE_SECONDS, RETRY_SECONDS
 from fairlead_cli.connection.lookup import get_cluster, get_config, list_nodes
 from fairlead_cli.framework.operation import OperationRun, format_command
 from fairlead_cli.framework.options import get_global_options
+from fairlead_cli.framework.volume_operations import send_request
 from fairlead_cli.install import workstation
 from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.facts import Server

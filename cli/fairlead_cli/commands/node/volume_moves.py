@@ -8,9 +8,10 @@ from dataclasses import dataclass, field
 
 from fairlead.api.v1 import nodes_pb2, volumes_pb2
 from fairlead_cli.commands.node.impact import list_local_claims
-from fairlead_cli.commands.volume_changes import check_change, follow_operations, send_request
+from fairlead_cli.commands.volume_changes import check_change
 from fairlead_cli.commands.volume_pods import wait_for_pods
 from fairlead_cli.framework.operation import OperationRun, format_command
+from fairlead_cli.framework.volume_operations import follow_operations, send_request
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError

@@ -16,6 +16,7 @@ from fairlead_cli.deploy.translation.objects import (
     get_label,
     get_name,
     get_pod_template,
+    is_one_time_service,
 )
 from fairlead_cli.deploy.translation.services import ROLE_LABEL
 from fairlead_cli.deploy.translation.writers import WRITER_LABEL
@@ -27,7 +28,8 @@ class Action(StrEnum):
 
     `REPLACE` deletes an object first. `REFRESH` gives a Deployment a new template, but keeps its running pod. `RETAIN`
     is for an unused volume. `HOLD` prepares a Service to keep visitors waiting, and `DIVERT` takes its old pods away.
-    `AWAIT_STOP` waits until the other objects cannot write to the volumes of its first object.
+    `AWAIT_STOP` waits until the other objects cannot write to the volumes of its first object. `COPY` copies the
+    project's volumes. `MARK` records on them that the release has started, and that the step's jobs have completed.
     """
 
     CREATE = "create"
@@ -44,6 +46,8 @@ class Action(StrEnum):
     AWAIT_STOP = "await-stop"
     AWAIT_READY = "await-ready"
     CHECK = "check"
+    COPY = "copy"
+    MARK = "mark"
 
 
 CHANGING_ACTIONS = (Action.CREATE, Action.UPDATE, Action.REPLACE, Action.REFRESH, Action.DELETE)
@@ -92,6 +96,11 @@ def build_step(action: Action, document: Document, details: str = "", warning: s
     service = get_label(document, SERVICE_LABEL)
     role = get_label(document, ROLE_LABEL)
     return Step(action, document["kind"], get_name(document), service, role, details, warning, documents=[document])
+
+
+def runs_job(step: Step) -> bool:
+    """Return whether a step runs one of the project's own services once, as for a migration."""
+    return step.action is Action.RUN and is_one_time_service(step.documents[0])
 
 
 def list_sites(steps: Sequence[Step]) -> list[Document]:

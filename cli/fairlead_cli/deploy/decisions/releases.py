@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from fairlead_cli.deploy.translation.inputs import Document, Image, Inputs, Target
-from fairlead_cli.deploy.translation.objects import get_label, get_name, to_object_name
+from fairlead_cli.deploy.translation.objects import get_label, get_name, is_one_time_service, to_object_name
 from fairlead_cli.deploy.translation.services import ROLE_LABEL, Role
 from fairlead_cli.deploy.translation.translate import Stages
 from fairlead_cli.deploy.translation.writers import list_written_claims
@@ -54,6 +54,8 @@ class ProjectRelease:
     description: str = ""
     origin: int = 0
     replaced: int = 0
+    is_restore: bool = False
+    """Whether the release starts the services after `fairlead app restore`. Only that command can undo it."""
     state: ReleaseState = ReleaseState.UNFINISHED
     created_at: float = 0.0
 
@@ -64,6 +66,11 @@ class ProjectRelease:
     @property
     def objects(self) -> Iterator[Document]:
         return (document for stage in self.stages for document in stage)
+
+    @property
+    def jobs(self) -> list[Document]:
+        """The services that run once. The name of each identifies its image, command and variables."""
+        return list(filter(is_one_time_service, self.objects))
 
     @property
     def written_claims(self) -> Mapping[str, Set[str]]:
@@ -123,6 +130,11 @@ class Releases:
         """The releases whose objects can still exist. A release deletes only those objects."""
         first = self.current.number if self.current else 0
         return [release for release in self.releases if release.number >= first]
+
+    def find_origin(self, release: ProjectRelease) -> ProjectRelease:
+        """Return the record that has the jobs of a release's content. That of a rollback has none."""
+        same = (item for item in self.releases if item.first_number == release.origin and item.jobs)
+        return release if release.jobs else next(same, release)
 
     def list_images(self) -> set[str]:
         """Return the images that a rollback, or a repetition of the latest release, can need."""

@@ -1,11 +1,13 @@
-"""Decides to what a rollback, or the undo of a failed release, returns."""
+"""Decides to what a rollback, a restore or the undo of a failed release returns."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
 
+from fairlead_cli.deploy.decisions.marks import find_marked_release, is_restored, list_missing_jobs
 from fairlead_cli.deploy.decisions.releases import (
+    CLAIM,
     ObjectKey,
     Observation,
     ProjectRelease,
@@ -30,15 +32,43 @@ STORE_KEPT = "store-kept"
 def draft_rollback(history: Releases, number: int, observed: Observation) -> tuple[ProjectRelease, list[Note]]:
     """Return the release that repeats an earlier one without its jobs, and its notes. Raises `Missing`."""
     target = _choose_target(history, number)
-    if history.current and not _list_policies(target):  # A release by version 0.6.0 must not open the project again.
-        target = replace(target, stages=[_list_policies(history.current), *target.stages])
-    draft, kept = _return_to(target, history, observed)
+    draft, notes = _repeat(target, history, observed)
     later = (item for release in history.releases if release.number > target.number for item in release.objects)
     jobs = {get_label(item, SERVICE_LABEL) for item in filter(is_one_time_service, later)}
-    notes = [Note("migration-not-undone", name, "Its changes to data are not undone.") for name in sorted(jobs)]
-    notes += (Note(STORE_KEPT, name, "It keeps its newer image, which may have upgraded its data.") for name in kept)
-    stages = _move_routes_first(draft.stages, observed.live)
-    return replace(draft, stages=stages, description=f"rollback to release {target.number}"), notes
+    notes[:0] = (Note("migration-not-undone", name, "Its changes to data are not undone.") for name in sorted(jobs))
+    return replace(draft, description=f"rollback to release {target.number}"), notes
+
+
+def draft_restore(
+    history: Releases, observed: Observation, keeps_release: bool
+) -> tuple[ProjectRelease, list[Note]] | None:
+    """Return the release that fits restored data, with its jobs if the data lacks one. None if there is no release.
+
+    Data from the middle of an unfinished release needs that release, even with `keeps_release`.
+    """
+    claims = observed.select(CLAIM)
+    marked = find_marked_release(history, list(filter(is_restored, claims)) or claims)
+    is_needed = marked is not None and (not keeps_release or marked.state is ReleaseState.UNFINISHED)
+    target = marked if is_needed else history.current
+    if target is None:
+        return None
+    missing = list_missing_jobs(history, target, observed)
+    draft, notes = _repeat(history.find_origin(target) if missing else target, history, observed, bool(missing))
+    message = "It runs again, because the restored data is from before its last run."
+    notes += (Note("migration-missing", get_label(job, SERVICE_LABEL), message) for job in missing)
+    if marked is None and not keeps_release:
+        notes.append(Note("release-unknown", "", "The history does not have the release that wrote this data."))
+    return replace(draft, description=f"restore of the volumes, with release {target.number}"), notes
+
+
+def _repeat(
+    target: ProjectRelease, history: Releases, observed: Observation, runs_jobs: bool = False
+) -> tuple[ProjectRelease, list[Note]]:
+    if history.current and not _list_policies(target):  # A release by version 0.6.0 must not open the project again.
+        target = replace(target, stages=[_list_policies(history.current), *target.stages])
+    draft, kept = _return_to(target, history, observed, runs_jobs)
+    notes = [Note(STORE_KEPT, name, "It keeps the image that has last run on its data.") for name in kept]
+    return replace(draft, stages=_move_routes_first(draft.stages, observed.live)), notes
 
 
 def draft_undo(history: Releases, previous: ProjectRelease, observed: Observation) -> tuple[ProjectRelease, list[str]]:
@@ -60,18 +90,21 @@ def _list_policies(release: ProjectRelease) -> list[Document]:
     return [item for item in release.objects if item["kind"] == POLICY]
 
 
-def _return_to(target: ProjectRelease, history: Releases, observed: Observation) -> tuple[ProjectRelease, list[str]]:
+def _return_to(
+    target: ProjectRelease, history: Releases, observed: Observation, runs_jobs: bool = False
+) -> tuple[ProjectRelease, list[str]]:
     latest = history.releases[-1]
     inputs = (history.current or target).inputs
     data = find_data_images(history, observed)
     draft = replace(
         target,
-        stages=[[item for item in stage if not is_one_time_service(item)] for stage in target.stages],
+        stages=[[item for item in stage if runs_jobs or not is_one_time_service(item)] for stage in target.stages],
         hosts=latest.hosts,
         inputs=replace(target.inputs if target.inputs.files else inputs, source=inputs.source),
         site_statuses=latest.site_statuses,
         data_images=data,
         origin=target.first_number,
+        is_restore=False,
         state=ReleaseState.UNFINISHED,
     )
     draft, kept = keep_store_images(draft, history, data)

@@ -18,8 +18,10 @@ from fairlead_cli.deploy.decisions.changes import (
     describe_removal,
     format_name,
     require_consent,
+    runs_job,
 )
 from fairlead_cli.deploy.decisions.holds import Hold, list_holds
+from fairlead_cli.deploy.decisions.marks import list_missing_jobs
 from fairlead_cli.deploy.decisions.releases import (
     CLAIM,
     PRUNED_KINDS,
@@ -83,7 +85,7 @@ class _Planner:
     def list_steps(self) -> Iterator[Step]:
         removals = [describe_removal(item) for item in self._recorded if get_key(item) not in self._wanted]
         removals += self._list_removed_jobs()
-        steps = [step for stage in self._compare_stages(removals) for step in self._plan_stage(stage)]
+        steps = list(self._plan_stages(self._compare_stages(removals)))
         steps = [*self._end_holds(steps), *(step for step in removals if step.key not in self._planned)]
         yield from map(self._add_undo, steps)
         yield from self._list_unused_claims()
@@ -91,13 +93,35 @@ class _Planner:
             yield Step(Action.CHECK, documents=sites)
 
     def _compare_stages(self, removals: Sequence[Step]) -> list[list[Step]]:
-        """Return a step for each object. The jobs do not run if the release and the cluster match the current one."""
+        """Return a step for each object. The jobs do not run if the cluster and its data match the release."""
         stages = [[self._compare(item) for item in stage if self._is_needed(item)] for stage in self._release.stages]
         current = self._history.current
         has_change = any(step.is_change for stage in (*stages, removals) for step in stage)
         if current is None or self._history.is_interrupted or has_change or not self._release.has_objects_of(current):
             return stages
+        if list_missing_jobs(self._history, self._release, self._observed):
+            return stages
         return [list(map(_skip_job, stage)) for stage in stages]
+
+    def _plan_stages(self, stages: Sequence[Sequence[Step]]) -> Iterator[Step]:
+        """Yield the steps of the stages. One copy and the mark precede the first irreversible change to data."""
+        risky = [[step.service for step in stage if self._is_risky(step)] for stage in stages]
+        starting = [[step for step in stage if step.kind in WORKLOAD_KINDS] for stage in stages]
+        first = next((index for found in (risky, starting) for index, items in enumerate(found) if items), None)
+        claims = [item for item in self._observed.select(CLAIM) if get_field(item, "spec", "volumeName")]
+        for index, stage in enumerate(stages):
+            if index == first:
+                if risky[index] and claims:
+                    details = f"before {', '.join(risky[index])}"
+                    yield Step(Action.COPY, service=risky[index][0], details=details, documents=claims)
+                yield Step(Action.MARK)
+            yield from self._plan_stage(stage)
+            if jobs := [step.documents[0] for step in stage if runs_job(step)]:
+                yield Step(Action.MARK, documents=jobs)
+
+    def _is_risky(self, step: Step) -> bool:
+        is_upgrade = step.kind == "Deployment" and step.is_change and self._upgrades_data(step.documents[0])
+        return is_upgrade or runs_job(step)
 
     def _end_holds(self, steps: Sequence[Step]) -> Iterator[Step]:
         """Yield the steps, and reset the Services that hold visitors last, when each hostname leads to its new pods."""

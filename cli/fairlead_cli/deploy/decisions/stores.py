@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 
+from fairlead_cli.deploy.decisions.marks import find_marked_release, is_restored
 from fairlead_cli.deploy.decisions.releases import (
     CLAIM,
     DataImages,
@@ -45,11 +46,26 @@ def find_data_images(history: Releases, observed: Observation) -> DataImages:
         images |= release.data_images
         if release is history.current:
             _add_images(images, release, set(map(_identify, release.objects)))
+    images |= _find_restored_images(history, observed)
     pods = observed.select("Pod")
     started = {_identify(item) for item in observed.select("Deployment") if has_started(item, pods, observed.now)}
     for release in history.active:
         _add_images(images, release, started)
     return {claim: entries for claim, entries in images.items() if entries and (CLAIM, claim) in observed.live}
+
+
+def _find_restored_images(history: Releases, observed: Observation) -> DataImages:
+    """Return the images that have written the restored volumes on which no service has been able to start since."""
+    running = (item for item in observed.select("Deployment") if item["spec"]["replicas"])
+    in_use = {claim for item in running for claim in list_written_claims(item)}
+    images: dict[str, Mapping[str, str]] = {}
+    for claim in (item for item in observed.select(CLAIM) if is_restored(item) and get_name(item) not in in_use):
+        if release := find_marked_release(history, [claim]):
+            stores = (
+                item for item in release.objects if is_store(item) and get_name(claim) in list_written_claims(item)
+            )
+            images[get_name(claim)] = {get_name(item): get_image(item) for item in stores}
+    return images
 
 
 def _add_images(images: dict[str, Mapping[str, str]], release: ProjectRelease, started: Set[tuple[str, str]]) -> None:

@@ -19,8 +19,6 @@ TEMPLATE_LABEL = "fairlead.dev/template"
 """A hash of the pod template, which distinguishes the pods of a new release."""
 PLACEMENT_LABEL = "fairlead.dev/places-volumes"
 """Marks a Job that only makes Kubernetes create several volumes on one node."""
-INCOMPLETE_ANNOTATION = "fairlead.dev/incomplete-copy"
-"""Marks a claim while `fairlead app copy` replaces its contents."""
 PASSWORD_ANNOTATION = "fairlead.dev/has-password"  # noqa: S105
 HELPER_IMAGE = "docker.io/library/busybox:1.37"
 """The `localStorage` add-on also uses this image, so every fleet has it."""

@@ -58,7 +58,8 @@ class FakeKubernetes:
         elif method == "PATCH" and "deletionTimestamp" in item["metadata"]:
             del self.objects[resource][name]
         elif method == "PATCH":
-            item["metadata"].setdefault("annotations", {}).update(body["metadata"].get("annotations", {}))
+            merged = item["metadata"].get("annotations", {}) | body["metadata"].get("annotations", {})
+            item["metadata"]["annotations"] = {key: value for key, value in merged.items() if value is not None}
         return 200, item
 
     def bind_claims(self) -> None:
