@@ -1,7 +1,7 @@
-"""Measures the peak disk space of a busy PostgreSQL's hourly copies, with the real data path and a shifted clock.
+"""Measures the peak disk space of a busy PostgreSQL's copies, with the real data path and a shifted clock.
 
-Only the first hours of the week are simulated. Every hour changes all of restic's chunks, so the copies share no data.
-Once the retention keeps only the newest copies, each further hour therefore repeats the previous one.
+Every hour changes all of restic's chunks, so no two copies share data. One copy of each day, and three hourly ones on
+the last day, therefore reach the peak of the whole schedule.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
+from itertools import accumulate
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -27,8 +28,10 @@ from fairlead_controller.model.backups.volumes import (
     VolumeOperation,
     VolumePhase,
 )
+from fairlead_controller.model.backups.window import DAY_SECONDS
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.operations.copy_placement import get_copy_settings
+from fairlead_controller.plan.operations.copy_retention import KEPT_DAYS
 from fairlead_controller.plan.operations.copy_schedule import list_due_copies
 from fairlead_controller.volumes.cleanup import clean_repository
 from fairlead_controller.volumes.group_phases import GroupRunner
@@ -39,11 +42,12 @@ from fairlead_testing.planner.world import build_cluster
 from fairlead_testing.volume_data_path import NODE, DataPath, run_data_path
 from fairlead_wire.protocol.copies import COPIES_DIR
 
-BUDGET_RATIO = 3
-HOURS = 6
+BUDGET_RATIO = 10
+PAUSE_HOURS = (*[24] * KEPT_DAYS, 1, 1, 1)
+"""The time before each copy."""
 ROWS = 2_000_000
 """With the index and the write-ahead log, these rows fill about 1 GiB."""
-CLUSTER = replace(build_cluster(), edition=Edition.VERSION_0_6)
+CLUSTER = replace(build_cluster(), edition=Edition.VERSION_0_7)
 SETTINGS = get_copy_settings(CLUSTER)
 _INITDB = "initdb --data-checksums --no-sync -c unix_socket_directories=/tmp -c jit=off -c max_wal_size=128MB"
 # pgbench's rows are mostly blanks, which restic would compress to a small fraction.
@@ -67,13 +71,14 @@ async def _simulate_hours(rows: int) -> list[tuple[float, int]]:
     """Return each hour's peak ratio, and the volume's size in that hour."""
     results = []
     async with run_data_path() as bench:
+        bench.deps.ahead += DAY_SECONDS - bench.deps.clock.now() % DAY_SECONDS  # The last hours share one day.
         volume = bench.create_volume()
         repository = await bench.open_copies(volume)
         await asyncio.to_thread(_run_postgres, volume, _CREATE_TABLE.format(rows=rows))
-        for hour in range(1, HOURS + 1):
+        for hour, pause in zip(accumulate(PAUSE_HOURS), PAUSE_HOURS, strict=True):
             await asyncio.to_thread(_run_postgres, volume, _UPDATE_ROWS)
             size = _read_disk_usage(Path(volume.path))
-            bench.deps.ahead += SETTINGS.interval_seconds
+            bench.deps.ahead += pause * SETTINGS.interval_seconds
             with _record_usage(bench.root / COPIES_DIR) as usage, bench.run_pod(volume):
                 await _create_due_copy(bench, repository, volume)
                 await clean_repository(repository.catalog, repository.path)
@@ -81,7 +86,9 @@ async def _simulate_hours(rows: int) -> list[tuple[float, int]]:
             peak = max(usage) / size
             print(f"   hour {hour}: peak {peak:.2f}, then {usage[-1] / size:.2f} in {kept} copies", flush=True)
             results.append((peak, size))
-    assert kept == SETTINGS.retention, "the retention has not settled, so a later hour can have a higher peak"
+    assert kept == KEPT_DAYS + SETTINGS.retention, (
+        "the retention has not settled, so a later hour can have a higher peak"
+    )
     return results
 
 

@@ -18,6 +18,8 @@ from uuid import uuid4
 
 from benchmarks.support.measurement import Measurement, compare_timings
 from fairlead_cli.lab.names import Lab
+from fairlead_testing.lab import compose_shop
+from fairlead_testing.lab.developer import Developer
 from fairlead_testing.lab.installed_cluster import install_from_bundle
 from fairlead_testing.lab.workloads import fetch_page
 from fairlead_testing.soak.cluster import WAIT_SECONDS, Soak
@@ -32,6 +34,7 @@ UNCHANGED_SECONDS = 5
 REQUESTS_PER_SECOND = 20
 REQUEST_TIMEOUT_SECONDS = 8
 START_SECONDS = 20
+COPY_SECONDS = 3
 PROJECT, PLAIN = "shop", "plain"
 """The namespaces and directories of the two sites."""
 HOST = "shop.example.test"
@@ -111,6 +114,7 @@ def measure() -> list[Measurement]:
             *_measure_unchanged(fleet),
             *_measure_failed_requests(fleet),
             *_measure_site_with_volume(fleet),
+            _measure_copy_before_migration(fleet),
         ]
 
 
@@ -206,6 +210,24 @@ def _measure_site_with_volume(fleet: Soak) -> Iterator[Measurement]:
         f"{title}: failed requests", "", 0, (paths.count(""),), f"{len(paths)} requests", must_be_zero=True
     )
     yield Measurement(f"{title}: requests that arrived twice", "", 0, (repeated,), must_be_zero=True)
+
+
+def _measure_copy_before_migration(fleet: Soak) -> Measurement:
+    """Time the wait between the release's progress lines. Rows are written between the releases."""
+    compose_shop.build_base_images()
+    user = Developer(fleet.user.home, "orders")
+    fill = "insert into orders select md5(n::text) || repeat(md5(random()::text), 30) from generate_series(1, {}) n"
+    waits = []
+    for version, rows in enumerate((1_000_000, *[1000] * REPEATS, 0)):
+        compose_shop.write_project(user.directory, version)
+        with user.start("fairlead deploy") as process:
+            times = {line.split(" (")[0].strip(): time.monotonic() for line in process.stderr}
+            assert process.wait() == 0, list(times)
+        if version > 1:  # Release 1 has no data, and release 2 uploads all of it.
+            waits.append(times["Starting migrate."] - times["Copying the volumes before migrate."])
+        user.run(f'fairlead app exec db psql -h /tmp -c "{fill.format(rows)}" -c checkpoint')
+        user.run("fairlead volume ls --wait")
+    return Measurement("Wait for the copy before a migration, with a 1 GiB database", "s", COPY_SECONDS, tuple(waits))
 
 
 def _request_front_page(address: str) -> str:

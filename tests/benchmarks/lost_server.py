@@ -16,7 +16,7 @@ from fairlead_testing.lab.installed_cluster import APP, GREETING, INSTALL_OPTION
 from fairlead_testing.lab.lost_server import install_three_servers
 from fairlead_testing.lab.systemd_servers import cut_power
 
-RESTORE_BUDGET_SECONDS = 300
+RESTORE_BUDGET_SECONDS = 120
 COPY_BUDGET_SECONDS = 2
 SAMPLES = 3
 COPIES_PER_SAMPLE = 4

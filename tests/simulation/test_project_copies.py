@@ -80,7 +80,7 @@ def test_single_server_returns_to_a_copy_from_three_days_ago_with_its_mark(simul
         assert any(item.phase is VolumePhase.AWAIT_CONFIRMATION for item in user.operations)
         user.fleet.unconfirmed.clear()
         await user.skip_time(2 * HOUR)
-        assert len(user.fleet.list_files()) == 2, "only the volume and its old directory on the lost server remain"
+        assert len(user.fleet.list_files()) == 1
 
     simulate(test)
 

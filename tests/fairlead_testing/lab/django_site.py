@@ -57,6 +57,7 @@ SECURE_SSL_REDIRECT = True
 SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 MIDDLEWARE = ["django.middleware.security.SecurityMiddleware", "django.middleware.common.CommonMiddleware"]
 INSTALLED_APPS = ["shop"]
+LOGGING = {"version": 1, "handlers": {"log": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["log"]}}
 ROOT_URLCONF = "shop.views"
 MEDIA_ROOT = "/media"
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"

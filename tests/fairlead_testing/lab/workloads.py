@@ -57,11 +57,11 @@ def build_connect_script(targets: dict[str, tuple[str, int]]) -> str:
     return "".join(f'echo "{name}=$({CONNECT.format(*target)})" & ' for name, target in targets.items()) + "wait"
 
 
-def fetch_page(address, host="", timeout=1):
+def fetch_page(address, host="", timeout=1, path="/"):
     """Fetch a page from a lab address. Return "" on any failure."""
     try:
         with closing(http.client.HTTPConnection(address, timeout=timeout)) as connection:
-            connection.request("GET", "/", headers={"Host": host or address})
+            connection.request("GET", path, headers={"Host": host or address})
             response = connection.getresponse()
             return response.read().decode().strip() if response.status == 200 else ""
     except (OSError, http.client.HTTPException):

@@ -43,7 +43,7 @@ def user(monkeypatch):
         {"claim": "shop/first", "copies": [VERIFIED]},
         {"claim": "shop/second", "copies": [{}, {**VERIFIED, "earlier_volume": True}]},
     ]
-    monkeypatch.setattr(volume_removal, "run_with_client", Mock(return_value=ListVolumesResponse(volumes=volumes)))
+    monkeypatch.setattr(volume_removal, "read_volumes", Mock(return_value=ListVolumesResponse(volumes=volumes).volumes))
     monkeypatch.setattr(projects, "time", user.cluster.clock)
     monkeypatch.setattr(commands, "open_project", lambda *_: (session, user.namespace))
     monkeypatch.setattr(commands, "lock_project", lambda namespace, _: nullcontext(namespace))
@@ -95,6 +95,6 @@ def test_unknown_volume_and_both_options_are_refused(user):
 
 @pytest.mark.parametrize(("error", "restorable"), [(None, ["first"]), (Unreachable("Down."), [])])
 def test_removal_of_a_project_promises_only_the_known_copies(user, error, restorable):
-    volume_removal.run_with_client.side_effect = error
+    volume_removal.read_volumes.side_effect = error
     assert json.loads(remove("--volumes", "--yes", "shop").stdout)["restorable_volumes"] == restorable
     assert (list_volumes(user), user.list_running()) == ([], {})
