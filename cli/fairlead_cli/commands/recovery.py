@@ -55,7 +55,8 @@ def restore(options: RestoreOptions) -> None:
 
     With --lost, replaces a permanently lost server after one preview and one prompt. Moves the controller if necessary,
     removes the node, and restores its volumes from their newest copies. Then adds the server in --with, and updates DNS
-    and kubectl. After an error or Ctrl-C, run the same command to resume. Exits with code 2 if a volume stays missing.
+    and kubectl, and requests each site. After an error or Ctrl-C, run the same command to resume. Exits with code 2 if
+    a volume stays missing, or if a site does not work.
 
     Without --lost, prompts for what was lost, and runs the command that restores your choice. That command shows its
     effects and prompts before it changes anything. A tenant's member can restore only volumes. Without a terminal, or

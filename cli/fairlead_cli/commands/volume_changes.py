@@ -59,13 +59,15 @@ def restore_missing_volumes(
     cluster: str,
     document: dict[str, Any] | None = None,
     request: volumes_pb2.RestoreMissingVolumesRequest | None = None,
+    calling_command: str = "",
 ) -> VolumeChange:
     """Restore the volumes without a directory in a cluster that has just been restored, without a prompt.
 
     Raises `FairleadError` unless only excluded volumes remain missing. A `document` for JSON or YAML output receives
-    the result as `volumes`, even if some volumes fail. `request` replaces the default request.
+    the result as `volumes`, even if some volumes fail. `request` replaces the default request. A
+    `calling_command` resumes the restore instead of `volume restore --missing`, and waits for the pods itself.
     """
-    command = format_missing_command(run, cluster)
+    command = calling_command or format_missing_command(run, cluster)
     next_step = f"To restore the remaining volumes, run `{command}`."
     with handle_interrupt(command):
         try:
@@ -73,7 +75,7 @@ def restore_missing_volumes(
                 run, request or volumes_pb2.RestoreMissingVolumesRequest(cluster=f"clusters/{cluster}")
             )
             _print_change(change)
-            _follow_change(run, cluster, change)
+            _follow_change(run, cluster, change, waits_for_pods=not calling_command)
         except FairleadError as error:
             error.next_step = f"{error.next_step} {next_step}".lstrip()
             raise
@@ -112,7 +114,7 @@ def _start_missing(run: OperationRun, request: volumes_pb2.RestoreMissingVolumes
         time.sleep(RETRY_SECONDS)
 
 
-def _follow_change(run: OperationRun, cluster: str, change: VolumeChange) -> None:
+def _follow_change(run: OperationRun, cluster: str, change: VolumeChange, waits_for_pods: bool = True) -> None:
     """Follow the operations of a change, update them in place, print their results, and wait for their pods."""
     if not run.wait:
         run.write(f"To watch the progress, run `{_format_command(run, cluster, 'ls --wait')}`.")
@@ -133,7 +135,8 @@ def _follow_change(run: OperationRun, cluster: str, change: VolumeChange) -> Non
             run.write(f"The replaced contents are {location}.")
             run.write(f"  To delete them:    {_format_command(run, cluster, f'confirm {item.claim}')}")
             run.write(f"  To return to them: {_format_command(run, cluster, f'undo {item.claim}')}")
-    change.warnings.extend(wait_for_pods(run, cluster, started))
+    if waits_for_pods:
+        change.warnings.extend(wait_for_pods(run, cluster, started))
 
 
 def _print_change(change: VolumeChange) -> None:

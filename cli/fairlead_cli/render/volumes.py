@@ -291,13 +291,18 @@ def format_progress(operation: VolumeOperation) -> str:
 
 
 def _list_notable_operations(volume: Volume) -> list[VolumeOperation]:
-    """Return the unfinished operations, and the failures that no later attempt has replaced."""
+    """Return the unfinished operations, and the failures that no later attempt or verified copy has replaced."""
     latest = {name_action(item): item.id for item in volume.operations}
-    return [
-        item
-        for item in volume.operations
-        if item.phase != "succeeded" and (item.phase != "failed" or item.id == latest[name_action(item)])
-    ]
+    verified = (item.create_time.seconds for item in volume.copies if item.HasField("verify_time") and not item.damaged)
+    copied_at = max(verified, default=-1)
+
+    def is_replaced(item: VolumeOperation) -> bool:
+        # A restored controller gives up the operations of its backup, which the lost controller may have completed.
+        was_completed = name_action(item) == "copy" and copied_at >= item.create_time.seconds
+        return was_completed or item.id != latest[name_action(item)]
+
+    unsuccessful = (item for item in volume.operations if item.phase != "succeeded")
+    return [item for item in unsuccessful if item.phase != "failed" or not is_replaced(item)]
 
 
 def _format_bytes(count: int) -> str:

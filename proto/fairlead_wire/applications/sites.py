@@ -48,6 +48,10 @@ def _find_ingress_outage(objects: ClusterObjects) -> Diagnosis | None:
     return Diagnosis("ingress-not-ready", (fact,), "Run `fairlead why`.", since, since + FAILURE_SECONDS)
 
 
+def _list_namespaces(links: Sequence[_Link]) -> tuple[str, ...]:
+    return tuple(sorted({link.route.key[0] for link in links}))
+
+
 class SiteAssessor:
     """Assesses the sites of a cluster at the Unix time `now`."""
 
@@ -94,7 +98,7 @@ class SiteAssessor:
         nodes = self._list_nodes(links) if ready <= MAX_LOCATED_PODS else ()
         colocated = min(map(str, sole & self._colocated), default="")
         unprobed = min((str(key) for link in links for key in link.backend.unprobed_workloads), default="")
-        namespaces = tuple(sorted({link.route.key[0] for link in links}))
+        namespaces = _list_namespaces(links)
         return replace(
             report, colocated_workload=colocated, nodes=nodes, unprobed_workload=unprobed, namespaces=namespaces
         )

@@ -9,14 +9,17 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from unittest.mock import Mock
+from urllib.parse import urlsplit
 
 import pytest
 
 from fairlead.agent.v1 import session_pb2
 from fairlead.api.v1 import clusters_pb2, dns_pb2, volumes_pb2
+from fairlead_cli.bringup.wait import wait_until
 from fairlead_cli.commands import recovery, volume_changes
-from fairlead_cli.commands.lost_server import observations, preview, steps
+from fairlead_cli.commands.lost_server import observations, preview, sites, steps
 from fairlead_cli.connection.lookup import get_cluster
+from fairlead_cli.deploy import site_checks
 from fairlead_cli.install.plans import Plan
 from fairlead_cli.kubeconfigs.kubeconfig_file import (
     build_kubeconfig,
@@ -27,6 +30,8 @@ from fairlead_cli.kubeconfigs.kubeconfig_file import (
 from fairlead_cli.recovery import loss, lost_node_view
 from fairlead_cli.recovery.choices import Situation
 from fairlead_cli.recovery.lost_node_view import LostNodeView
+from fairlead_cli.recovery.site_return import RestoreOutcome
+from fairlead_cli.render.volumes import _list_notable_operations
 from fairlead_controller.api.actions.forget_node import RECONNECT_GRACE_SECONDS
 from fairlead_controller.model.backups.volumes import VolumeRepository
 from fairlead_controller.plan.catalog import RESTIC_IMAGE
@@ -35,19 +40,60 @@ from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.cluster_access import ClusterAccess
 from fairlead_controller.volumes.manager import VolumeManager
 from fairlead_controller.volumes.placement import VolumePlacer
+from fairlead_testing.applications.api import FakeKubernetes
+from fairlead_testing.applications.objects import HOST, build_ingress, build_service, build_site, build_workload
+from fairlead_testing.applications.pods import build_pod, build_unscheduled_pod, crashing
 from fairlead_testing.controller import restore_agent
 from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.controller.volume_world import BACKUP, DATA, World, resolve
 from fairlead_testing.install_servers import build_server
-from fairlead_wire.errors import Unreachable
+from fairlead_wire.errors import Refused, Unreachable
 
 SKIPS = ("--skip-check", "clock")  # the test advances only the controller's clock
 NAMED_SPEC = f"{SPEC}  controlPlane: {{nodes: [lab-1, lab-2, lab-3]}}\n  workers: {{match: {{}}}}\n"
 ZONE = "$ORIGIN example.com.\n@ 60 IN SOA ns admin 1 60 60 60 60\n"
 
 
+class Sites(FakeKubernetes):
+    """The Kubernetes API and the ingress. `statuses` has a hostname's next responses, and the last one remains."""
+
+    def __init__(self):
+        super().__init__(build_site())
+        self.statuses = {}
+        self.requested = []
+        self.deleted = []
+
+    def get(self, path, patience=0):
+        return self.read(path)
+
+    def send(self, method, path, *_):
+        assert method == "DELETE"
+        self.deleted.append(path)
+
+    def close(self):
+        pass
+
+    def respond(self, address, url, cookies):
+        hostname = urlsplit(url).hostname
+        self.requested.append(hostname)
+        statuses = self.statuses.get(hostname, [200])
+        return site_checks._Response(statuses.pop(0) if statuses[1:] else statuses[0])
+
+
 @pytest.fixture
-def world(request, beside, monkeypatch, tmp_path):
+def cluster_sites(monkeypatch):
+    api = Sites()
+    monkeypatch.setattr(sites, "open_session", lambda *_: Mock(api=api))
+    monkeypatch.setattr(site_checks, "_find_ingress_addresses", lambda _: ["ingress"])
+    monkeypatch.setattr(site_checks, "_has_dns_record", lambda _: True)
+    monkeypatch.setattr(site_checks, "_request", api.respond)
+    monkeypatch.setattr(site_checks, "ERROR_SECONDS", 0)
+    monkeypatch.setattr(sites, "POLL_SECONDS", 0)
+    return api
+
+
+@pytest.fixture
+def world(request, beside, cluster_sites, monkeypatch, tmp_path):
     """A cluster whose node lab-2 has the volume shop/data, with a backup from ten minutes ago."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
@@ -56,7 +102,6 @@ def world(request, beside, monkeypatch, tmp_path):
     world.backups = [replace(BACKUP, created_at=time.time() - 600)]
     monkeypatch.setattr(ClusterAccess, "list_objects", lambda *_: resolve([]))
     monkeypatch.setattr(VolumePlacer, "choose_node", lambda *_: resolve("lab-1"))
-    monkeypatch.setattr("fairlead_cli.commands.volume_changes.wait_for_pods", lambda *_: [])
     monkeypatch.setattr("fairlead_cli.commands.access.kubeconfig._choose_routes", lambda *_: resolve(None))
     monkeypatch.setattr(steps, "STALL_TIMEOUT_SECONDS", 4)
     monkeypatch.setattr(restore_agent, "add_ready_node", partial(restore_agent.add_ready_node, address="192.0.2.14"))
@@ -187,13 +232,97 @@ def test_running_server_unknown_node_and_lost_quorum_are_refused(world, lose, re
     assert (len(list_roles(fairlead)), world.list_operations()) == (3, [])
 
 
-def test_volume_without_a_copy_is_never_emptied(world, lose, restore, fairlead):
-    world.backups = []
+def test_volume_without_a_copy_is_never_emptied_and_delays_no_other_site(world, lose, restore, cluster_sites):
+    blog = replace(DATA, claim="blog/data", name="pv-2", path=DATA.path.replace("shop", "blog"))
+    world.volumes.append(blog)
+    cluster_sites.objects += [
+        build_workload(key="blog/web"),
+        build_unscheduled_pod(app="blog/web"),
+        build_service("blog/web"),
+        build_ingress("blog/web", "blog.example.com"),
+    ]
     lose("lab-2")
-    assert (restore("-y").code, "lab-2" in list_roles(fairlead)) == (1, True)
-    result = restore("-y", "--allow-no-copy")
-    assert (result.code, world.list_operations()) == (2, [])
-    assert DATA.path in result.out
+    result = restore("-y", "-o", "json")
+    document = json.loads(result.out)
+    assert (result.code, [item.claim for item in world.list_operations()]) == (2, [DATA.claim])
+    assert {site["hostname"]: site["works"] for site in document["sites"]} == {HOST: True, "blog.example.com": False}
+    assert blog.path in " ".join(document["notes"])
+    assert restore("-y").code == 2
+
+
+@pytest.mark.parametrize(("statuses", "seconds", "code"), [([500], 0, 2), ([500, 200], 60, 0), ([400], 0, 0)])
+def test_command_fails_if_a_site_does_not_work(
+    world, lose, restore, cluster_sites, monkeypatch, statuses, seconds, code
+):
+    monkeypatch.setattr(sites, "RECONNECT_SECONDS", seconds)
+    cluster_sites.statuses[HOST] = list(statuses)
+    cluster_sites.objects += [build_workload(0, "old/web"), build_service("old/web"), build_ingress("old/web", "old")]
+    lose("lab-2")
+    assert (restore("-y").code, cluster_sites.requested) == (code, [HOST] * len(statuses))
+
+
+def test_crashing_pod_is_replaced_and_awaited_with_its_cause(world, lose, restore, cluster_sites, monkeypatch):
+    monkeypatch.setattr(sites, "STALL_TIMEOUT_SECONDS", 0)
+    unrelated = [build_workload(key="tools/web"), build_pod(crashing(), app="tools/web")]
+    cluster_sites.objects = build_site(build_pod(crashing()), *unrelated)
+    lose("lab-2")
+    result = restore("-y")
+    assert (result.code, cluster_sites.deleted) == (2, ["/api/v1/namespaces/shop/pods/web-a"])
+    assert ("Deployment shop/web" in result.out, "tools/web" in result.out) == (True, False)
+
+    statuses = []
+
+    def recover(status):
+        statuses.append(status)
+        cluster_sites.objects = build_site()
+
+    monkeypatch.setattr(sites, "STALL_TIMEOUT_SECONDS", 60)
+    assert sites.wait_for_workloads(Mock(api=cluster_sites), RestoreOutcome(), recover) == []
+    assert ["web-a" in status for status in statuses] == [True]
+
+
+@pytest.mark.parametrize("step", ["follow_operations", "read_outcome"])
+def test_run_after_ctrl_c_knows_the_restored_namespaces(world, lose, restore, fairlead, monkeypatch, step):
+    lose("lab-2")
+    with monkeypatch.context() as patch:
+        owner = volume_changes if step == "follow_operations" else observations
+        patch.setattr(owner, step, Mock(side_effect=KeyboardInterrupt))
+        result = restore("-y")
+    assert (result.code, "`fairlead restore --lost lab-2 --yes`" in result.err) == (130, True), result
+    assert fairlead("volume", "ls", "--wait").code == 0
+    mark_restored(world)
+    resumed = []
+    monkeypatch.setattr(sites, "restart_delayed_pods", lambda _, outcome: resumed.extend(outcome.restored_namespaces))
+    assert (restore("-y").code, resumed, len(world.list_operations())) == (0, ["shop"], 1)
+
+
+def test_run_after_a_second_failure_restores_the_volume(world, lose, restore):
+    world.errors["stage"] = Refused("The disk of lab-1 has failed.", "")
+    lose("lab-2")
+    result = restore("-y")
+    assert (result.code, "`fairlead restore --lost lab-2 --yes`" in result.out) == (2, True), result
+    world.errors.clear()
+    assert restore("-y").code == 0
+    assert sorted(bool(item.error) for item in world.list_operations()) == [False, True]
+
+
+def test_rollback_of_an_earlier_run_is_followed_by_a_new_restore(world, lose, restore, monkeypatch):
+    def interrupt_rollback(*_):
+        wait_until(lambda: world.list_operations()[0].phase == "roll-back", description="", timeout=30, advice=str)
+        raise KeyboardInterrupt
+
+    def follow_after_repair(*arguments):
+        world.errors.clear()
+        return follow(*arguments)
+
+    follow = volume_changes.follow_operations
+    world.errors = {"stage": Refused("The disk is full.", ""), "roll-back": Unreachable("lab-1 is unreachable.")}
+    monkeypatch.setattr(driver, "RETRY_SECONDS", 0.05)
+    lose("lab-2")
+    monkeypatch.setattr(volume_changes, "follow_operations", interrupt_rollback)
+    assert restore("-y").code == 130
+    monkeypatch.setattr(volume_changes, "follow_operations", follow_after_repair)
+    assert (restore("-y").code, len(world.list_operations())) == (0, 2)
 
 
 @pytest.mark.parametrize("world", ["", NAMED_SPEC], indirect=True, ids=["count", "names"])
@@ -251,10 +380,48 @@ def test_spec_with_files_is_changed_only_if_the_files_are_unedited(world, lose, 
     assert "lab-4" in (tmp_path / "cluster.yaml").read_text()
 
 
-def test_command_waits_until_a_new_controller_may_forget_the_node(world, lose, restore, beside):
+def test_command_waits_until_a_new_controller_may_forget_the_node(world, lose, restore, beside, monkeypatch):
+    monkeypatch.setattr(observations, "read_lost_node_view", lambda *_: LostNodeView())
     lose("lab-2")
     beside.server.ahead -= 5
+    assert (restore("-y", "--assume-stopped").code, len(world.list_operations())) == (0, 1)
+
+
+def test_node_that_is_known_to_be_stopped_gets_no_time_to_reconnect(world, lose, restore, beside, fairlead):
+    lose("lab-2")
+    beside.server.ahead = 0
+    assert fairlead("node", "forget", "lab-2", "-y").code == 1
     assert (restore("-y").code, len(world.list_operations())) == (0, 1)
+
+
+def test_another_admin_reaches_the_survivor_by_name_or_by_address(world, lose, restore, takeover, monkeypatch):
+    def open_servers(targets, *_):
+        tried.extend(targets)
+        if targets != reachable:
+            raise Refused("Cannot run commands as root on every server.", "")
+        return nullcontext([build_server()])
+
+    monkeypatch.setattr(observations, "open_servers", open_servers)
+    for reachable, code in ((["lab-1"], 0), (["192.0.2.1"], 0), ([], 1)):
+        tried = []
+        result = restore("--dry-run")
+        assert (result.code, tried[-1:]) == (code, reachable or ["192.0.2.1"])
+    assert "--host USER@192.0.2.1" in result.err
+
+
+def test_machine_without_recovery_files_is_told_about_both(world, restore, takeover, monkeypatch):
+    monkeypatch.setattr(observations, "read_lost_node_view", lambda *_: LostNodeView())
+    assert all(term in restore("--dry-run").err for term in ("emergency kubeconfig", "--key-file", "--host"))
+
+
+def test_failed_copy_is_not_listed_if_its_result_is_verified():
+    volume = volumes_pb2.Volume()
+    volume.operations.add(id="a", action="backup", uses_copy=True, phase="failed", create_time={"seconds": 10})
+    volume.copies.add(create_time={"seconds": 9}, verify_time={"seconds": 9})
+    volume.copies.add(create_time={"seconds": 11})
+    assert _list_notable_operations(volume)
+    volume.copies[1].verify_time.seconds = 12
+    assert not _list_notable_operations(volume)
 
 
 @pytest.mark.parametrize(("renewals", "is_running"), [("aa", False), ("ab", True)])

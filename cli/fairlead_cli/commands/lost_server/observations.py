@@ -27,6 +27,7 @@ from fairlead_cli.local_state import contexts
 from fairlead_cli.local_state.image_origin import read_image_origin
 from fairlead_cli.recovery import loss
 from fairlead_cli.recovery.lost_node_view import LostNodeView, read_lost_node_view
+from fairlead_cli.recovery.site_return import RestoreOutcome, read_outcome
 from fairlead_cli.recovery.volume_listing import list_volumes
 from fairlead_cli.render.console import print_err
 from fairlead_controller.offline.specs import ClusterConfig
@@ -101,19 +102,23 @@ class Observer:
 
     def list_copies(self) -> loss.Copies:
         """Return the newest usable copy of each volume on the lost node. Raises `Refused` if the listing fails."""
+        listing = self._list_volumes(f"{self.options.lost} was not removed")
+        for warning in listing.warnings:
+            print_err(f"Warning: {warning}")
+        return loss.find_copies(listing, self.options.lost)
+
+    def _list_volumes(self, consequence: str) -> volumes_pb2.ListVolumesResponse:
         deadline = time.monotonic() + PATIENCE_SECONDS
         read = partial(list_volumes, cluster=self.access.cluster)
         while (listing := self.access.run(read)).cluster_listing_failed:
             if time.monotonic() >= deadline:
                 raise Refused(
-                    f"Cannot list the volumes, so {self.options.lost} was not removed. {' '.join(listing.warnings)}",
+                    f"Cannot list the volumes, so {consequence}. {' '.join(listing.warnings)}",
                     f"Fix the cause, and run `{self.access.retry_command}`.",
                     reason=Reason.NODE_NEEDED,
                 )
             time.sleep(RETRY_SECONDS)
-        for warning in listing.warnings:
-            print_err(f"Warning: {warning}")
-        return loss.find_copies(listing, self.options.lost)
+        return listing
 
     def build_volume_request(self) -> volumes_pb2.RestoreMissingVolumesRequest:
         """Return the request for the missing volumes. A copy that has shrunk is used, with a warning."""
@@ -134,6 +139,11 @@ class Observer:
                 return cast(volumes_pb2.VolumeChange, send_request(self.run, request).change)
             time.sleep(RETRY_SECONDS)
         return cast(volumes_pb2.VolumeChange, send_request(self.run, request).change)
+
+    def read_outcome(self) -> RestoreOutcome:
+        """Return which volumes have returned since the lost node was forgotten."""
+        event = self.access.run(partial(find_departure_event, name=self.options.lost))
+        return read_outcome(self._list_volumes("the sites were not checked"), self.options.lost, event.time.seconds)
 
     def is_kubeconfig_outdated(self) -> bool:
         """Return whether the user's kubeconfig has contexts for other nodes than the cluster's control plane nodes."""
@@ -165,10 +175,23 @@ class Observer:
         self.access.context = contexts.find(get_global_options(self.run.context).context)
 
     def connect_survivor(self, node: str, address: str) -> Server:
-        """Connect to --host, or else to a node in the way that `fairlead install` reached the controller's server."""
-        match = _DESTINATION.match(read_image_origin(self.access.get_context()).host or node)
+        """Connect to --host, or else to a node in the way that `fairlead install` reached the controller's server.
+
+        Another admin's machine has no such record, and tries the node's name and then its address.
+        """
+        if self.options.survivor:
+            return self.connect(self.options.survivor)
+        origin = read_image_origin(self.access.get_context()).host
+        if not origin and node != address:
+            with suppress(Refused):
+                return self.connect(node)
+        match = _DESTINATION.match(origin or "")
         assert match is not None
-        return self.connect(self.options.survivor or f"{match['user'] or ''}{node if match['name'] else address}")
+        try:
+            return self.connect(f"{match['user'] or ''}{node if match['name'] else address}")
+        except Refused as error:
+            error.next_step += f" To use another SSH user or server, add `--host USER@{address}`."
+            raise
 
     def connect(self, target: str) -> Server:
         """Connect to a server over SSH until the command exits."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from typing import ClassVar
 
 from fairlead.api.v1 import clusters_pb2, fleet_pb2
 from fairlead.client.proxy import host_and_port
@@ -16,6 +17,8 @@ from fairlead_cli.install.facts import Server
 from fairlead_cli.install.images import choose_images
 from fairlead_cli.install.plans import WORKSTATION, Plan
 from fairlead_cli.install.takeover.steps import TakeoverPlanner
+from fairlead_cli.kubeconfigs.emergency_kubeconfig import find_own
+from fairlead_cli.local_state.recovery_files import get_key_path, list_clusters
 from fairlead_cli.recovery import loss
 from fairlead_cli.recovery.lost_node_view import LostNodeView
 from fairlead_cli.render.console import print_err
@@ -25,6 +28,11 @@ from fairlead_wire.reasons import Reason
 
 
 class _Takeover(TakeoverPlanner):
+    waits_for_refill: ClassVar[bool] = False
+
+    def _needs_dns_change(self) -> bool:
+        return False  # the running command lists the records
+
     def _list_repair_commands(self) -> list[str]:
         return []  # the running command repairs the cluster
 
@@ -51,7 +59,7 @@ class Preview:
         survivor = owner if owner != lost else next(iter(view.survivors), "")
         if not (survivor or self.options.survivor):
             raise Refused(
-                f"The controller is unreachable, and no API server reports a node {lost}. Nothing was changed.",
+                f"The controller is unreachable, and {self._explain_missing_view()}. Nothing was changed.",
                 "If only that server is lost, select a survivor with --host. If more are lost, run `fairlead fleet "
                 "controller --host SURVIVOR restore`, and then `fairlead cluster recover CLUSTER`. If no control "
                 "plane node is left, run `fairlead backup snapshot restore SNAPSHOT` instead of `cluster recover`.",
@@ -98,6 +106,16 @@ class Preview:
         if self.plan.changes or self.observer.is_kubeconfig_outdated():
             self._add(WORKSTATION, f"update the kubectl context fairlead-{self._access.cluster}, if necessary")
         return takeover
+
+    def _explain_missing_view(self) -> str:
+        context = self._access.get_context()
+        if any(find_own(context, cluster) for cluster in list_clusters(context)):
+            return f"no API server reports a node {self.options.lost}"
+        cause = "this machine has no emergency kubeconfig of yours with which to find a surviving server"
+        key = get_key_path(context.fleet_id)
+        if self.options.key_file or key.is_file():
+            return cause
+        return f"{cause}. The encryption key is not at {key} either, so --key-file must name a copy"
 
     def _check_stopped(self) -> LostNodeView:
         view = self.observer.read_view()

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
@@ -18,19 +18,24 @@ from fairlead_cli.bringup.progress import run_with_display
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS, wait_until
 from fairlead_cli.commands.access.kubeconfig import kubeconfig
+from fairlead_cli.commands.lost_server import sites
 from fairlead_cli.commands.lost_server.observations import Observer
 from fairlead_cli.commands.lost_server.options import SPEC_FILE, RestoreOptions
 from fairlead_cli.commands.lost_server.preview import Preview
 from fairlead_cli.commands.volume_changes import restore_missing_volumes
+from fairlead_cli.deploy.session import Session
+from fairlead_cli.framework.operation import EXIT_INTERRUPTED
 from fairlead_cli.framework.output import exit_with_preview, print_result
 from fairlead_cli.framework.prompts import can_prompt
 from fairlead_cli.install.installation import INCOMPLETE
 from fairlead_cli.install.nodes import JoinOptions, plan_node_add
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.refill import wait_for_refill
 from fairlead_cli.install.takeover.steps import TakeoverPlanner
 from fairlead_cli.kubeconfigs.emergency_kubeconfig import refresh_all
 from fairlead_cli.local_state.image_origin import build_image_origin, store_image_origin
 from fairlead_cli.recovery import loss
+from fairlead_cli.recovery.site_return import RestoreOutcome
 from fairlead_cli.render.console import print_err
 from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_cli.render.rollouts.revisions import list_data_losses
@@ -50,6 +55,7 @@ class ServerRestore:
         self.plan = self.preview.plan
         self.run = self.observer.run
         self._access = self.observer.access
+        self._outcome = RestoreOutcome()
 
     def execute(self, is_outage: bool) -> None:
         """Preview the missing steps, prompt once, and perform them. Exits with `INCOMPLETE` if a problem remains."""
@@ -65,18 +71,34 @@ class ServerRestore:
             )
         if self.plan.changes:
             self.preview.confirm(self.plan.format_changes())
-        if takeover:
-            self._take_over(takeover)
-        if node := self.observer.find_lost_node():
-            self._forget(node)
-        problem = self._restore_volumes()
-        self._update_kubeconfig()
-        if self.preview.new_node:
-            self._replace_server()
+        with self._explain_resumption():
+            if takeover:
+                self._take_over(takeover)
+            if node := self.observer.find_lost_node():
+                self._forget(node)
+            problem = self._restore_projects()
             self._update_kubeconfig()
-            problem = problem and self._restore_volumes()  # the new server may have the space that was missing
-        self._update_dns()
-        self._finish(problem)
+            if self.preview.new_node:
+                self._replace_server()
+                self._update_kubeconfig()
+                if problem:  # the new server may have the space that was missing
+                    problem = self._restore_projects()
+            self._update_dns()
+            problems = [problem, *self._check_sites()]
+        self._finish("\n".join(filter(None, problems)))
+
+    @contextmanager
+    def _explain_resumption(self) -> Iterator[None]:
+        command = self._access.retry_command
+        try:
+            yield
+        except KeyboardInterrupt:
+            print_err(f"\nInterrupted. Run `{command}` to resume.")
+            raise typer.Exit(EXIT_INTERRUPTED) from None
+        except FairleadError as error:
+            if command not in error.next_step:
+                error.next_step = f"{error.next_step} Then run `{command}` to resume.".lstrip()
+            raise
 
     def _take_over(self, takeover: TakeoverPlanner) -> None:
         self._run_steps(takeover.plan)
@@ -96,17 +118,8 @@ class ServerRestore:
         self.observer.load_context()
 
     def _forget(self, node: nodes_pb2.Node) -> None:
-        copies = self.observer.list_copies()
-        unprotected = sorted(claim for claim, created in copies.items() if created == loss.NO_COPY)
-        if unprotected and self.options.yes and not self.options.allow_no_copy:
-            raise Refused(
-                f"Node {self.options.lost} was not removed, because these volumes have no copy or backup: "
-                f"{', '.join(unprotected)}.",
-                "Start the server again if you can. To continue without these volumes, add --allow-no-copy.",
-                reason=Reason.NODE_NEEDED,
-            )
-        self.preview.confirm_if_worse(copies)
-        request = nodes_pb2.ForgetNodeRequest(name=node.name, id=node.id)
+        self.preview.confirm_if_worse(self.observer.list_copies())
+        request = nodes_pb2.ForgetNodeRequest(name=node.name, id=node.id, is_stopped=not self.preview.may_be_running)
 
         def try_to_forget(report: ReportStatus) -> Any:
             try:
@@ -115,12 +128,27 @@ class ServerRestore:
                 if error.reason != Reason.NODE_CONNECTED:
                     raise
                 self.observer.find_lost_node()  # raises if the node has returned
-                report(error.message)  # a new controller gives the agents a minute to connect
+                report(error.message)  # unless the node is known to be stopped, its agent gets a minute to connect
                 return None
 
         self._wait(f"{self.options.lost} is removed", try_to_forget)
 
-    def _restore_volumes(self) -> str:
+    def _restore_projects(self) -> str:
+        """Restore the missing volumes, and let their pods start. Return why some volumes remain missing, or ""."""
+        problem = self._restore_volumes()
+        self._outcome = self.observer.read_outcome()
+        if self._outcome.restored_namespaces:
+            with sites.connect_to_cluster(self.run, self._access) as session:
+                self._resume_restored_projects(session)
+        if unnamed := sorted(claim for claim in self._outcome.missing_claims if claim not in problem):
+            problem += f"\nThese volumes were not restored, and are only on {self.options.lost}: {', '.join(unnamed)}."
+        return problem.strip()
+
+    def _resume_restored_projects(self, session: Session) -> None:
+        """Prepare the namespaces in `restored_namespaces` to run with their restored data. Every run repeats this."""
+        sites.restart_delayed_pods(session, self._outcome)
+
+    def _restore_volumes(self, may_repeat: bool = True) -> str:
         """Restore the missing volumes, and return why some remain missing, or ""."""
         preview = self.observer.preview_volumes()
         if not preview.operations and not preview.skipped:
@@ -134,14 +162,21 @@ class ServerRestore:
         warnings = (f"Warning: {warning}" for warning in preview.warnings)
         self.plan.notes[:] = dict.fromkeys((*self.plan.notes, *warnings))
         try:
-            change = restore_missing_volumes(self.run, self._access.cluster, self.plan.result, request)
+            change = restore_missing_volumes(
+                self.run, self._access.cluster, self.plan.result, request, self._access.retry_command
+            )
         except FairleadError as error:
+            if may_repeat and any(item.phase == "roll-back" for item in preview.operations):
+                return self._restore_volumes(False)  # the failure is that of an earlier run
             return "\n  ".join((error.message, *map(str, error.problems), error.next_step))
         return "\n".join(item.message for item in change.skipped)
 
     def _replace_server(self) -> None:
         access = self._access
         config = self.observer.read_config()
+        refill = Plan()
+        refill.add("Fleet registry", partial(wait_for_refill, access))
+        self._run_steps(refill)
         plan = Plan()
         if self.preview.server:
             print_err(f"\nThe remaining step adds {self.preview.new_node} to the cluster.")
@@ -212,6 +247,26 @@ class ServerRestore:
                 f"Change the DNS records of {', '.join(hostnames) or 'your sites'}: remove the address of "
                 f"{self.options.lost}. The cluster's nodes have the addresses {', '.join(addresses)}."
             )
+
+    def _check_sites(self) -> list[str]:
+        """Wait for the pods, request each site, and return what does not work."""
+        unready: list[str] = []
+
+        def wait(report: ReportStatus) -> str:
+            unready.extend(sites.wait_for_workloads(session, self._outcome, report))
+            return f"{len(unready)} not ready" if unready else "done"
+
+        with sites.connect_to_cluster(self.run, self._access) as session:
+            plan = Plan()
+            plan.add("Wait until the pods are ready", wait)
+            self._run_steps(plan)
+            states = sites.check_sites(session, self._outcome)
+        self.plan.result["sites"] = [asdict(state) for state in states]
+        if served := [state.message for state in states if state.works is not False]:
+            print_err("\n".join(served))
+        if problems := [*unready, *(state.message for state in states if state.works is False)]:
+            problems.append(f"Run `{self.run.program} why` for the causes, and then `{self._access.retry_command}`.")
+        return problems
 
     def _finish(self, problem: str) -> None:
         lost = self.options.lost

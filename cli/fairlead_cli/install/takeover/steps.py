@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import ClassVar
 
-from fairlead.api.v1 import backups_pb2, fleet_pb2, nodes_pb2
+from fairlead.api.v1 import backups_pb2, dns_pb2, fleet_pb2, nodes_pb2
 from fairlead.client.proxy import host_and_port
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
@@ -45,6 +45,7 @@ class TakeoverPlanner:
     """The planner of one run. `options` are for `fairlead-controller take-over`, with this machine's paths."""
 
     last_title: ClassVar[str] = "Lost nodes"
+    waits_for_refill: ClassVar[bool] = True
 
     images: ImageSupply
     access: FleetAccess
@@ -82,8 +83,9 @@ class TakeoverPlanner:
         confirmed = plan.add("Confirmation", self._confirm, *plan.titles, on="The fleet", change=change)
         change = "point the fleet's contexts and kubeconfigs to the surviving servers"
         plan.add("Kubeconfig", self.write_kubeconfigs, confirmed, on=WORKSTATION, change=change)
-        change = "refill the fleet's registry from the nodes' images"
-        plan.add("Fleet registry", self._wait_for_refill, confirmed, on=name, change=change)
+        if self.waits_for_refill:
+            change = "refill the fleet's registry from the nodes' images"
+            plan.add("Fleet registry", self._wait_for_refill, confirmed, on=name, change=change)
         plan.add(self.last_title, self._finish, *plan.titles)
         return plan
 
@@ -276,13 +278,20 @@ class TakeoverPlanner:
         if commands:
             plan.notes.append("\n  ".join((f"If you cannot repair {', '.join(lost)}, use a new server:", *commands)))
             plan.notes.append("Then run `fairlead volume restore --missing` to find and restore the lost volumes.")
+        records = "in your DNS records, " if self._needs_dns_change() else ""
         plan.notes.append(
-            "Replace the old controller's address in your DNS records, in Prometheus and in image names.\n"
+            f"Replace the old controller's address {records}in Prometheus and in image names.\n"
             "The old controller's disk still contains the fleet's keys, which decrypt all backups. If you cannot erase "
             "the disk, replace any S3 access key, and then rotate the CAs."
         )
         self.server.host.change(report, "finish_takeover")
         return ", ".join(lost) or "none"
+
+    def _needs_dns_change(self) -> bool:
+        """Return whether a cluster has no DNS failover, which would remove the lost server's address."""
+        requests = (dns_pb2.GetDnsFailoverRequest(name=cluster.name) for cluster in self.access.run(list_clusters))
+        responses = (self.access.call(lambda client: client.dns.GetDnsFailover, request) for request in requests)
+        return not all(response.failover.provider for response in responses)
 
     def _add_route_notes(self) -> None:
         plan = self.plan

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from math import inf
 
 from fairlead.agent.v1 import session_pb2
 from fairlead_controller.api import mutations
@@ -183,16 +184,16 @@ class NodeForgetter:
         self._deps = deps
         self._started_at = deps.clock.now()
 
-    async def preview(self, name: str, node_id: str) -> NodeMembership:
+    async def preview(self, name: str, node_id: str, is_stopped: bool = False) -> NodeMembership:
         """Return the membership of the node that would be forgotten.
 
-        Raises `Missing`, or `Refused` if it is not allowed.
+        Raises `Missing`, or `Refused` if it is not allowed. The agent of a server that `is_stopped` cannot reconnect.
         """
-        return await self._deps.store.read(self._build_precondition_check(name, node_id))
+        return await self._deps.store.read(self._build_precondition_check(name, node_id, is_stopped))
 
-    async def forget(self, name: str, node_id: str) -> NodeMembership:
+    async def forget(self, name: str, node_id: str, is_stopped: bool = False) -> NodeMembership:
         """Delete the node from the fleet. Raises the same errors as `preview`."""
-        check = self._build_precondition_check(name, node_id)
+        check = self._build_precondition_check(name, node_id, is_stopped)
         now = self._deps.clock.now()
 
         def delete_node(repositories: Repositories) -> ForgetResult:
@@ -235,10 +236,12 @@ class NodeForgetter:
         uptime = self._deps.clock.now() - self._started_at
         check_disconnected(name, node_id in connected, uptime, fleet_size)
 
-    def _build_precondition_check(self, name: str, node_id: str) -> Callable[[Repositories], NodeMembership]:
+    def _build_precondition_check(
+        self, name: str, node_id: str, is_stopped: bool
+    ) -> Callable[[Repositories], NodeMembership]:
         """Return a function for a transaction that loads the node and raises if it may not be forgotten."""
         connected = self._deps.sessions.get_connected_ids()
-        uptime = self._deps.clock.now() - self._started_at
+        uptime = inf if is_stopped else self._deps.clock.now() - self._started_at
 
         def check_preconditions(repositories: Repositories) -> NodeMembership:
             membership = read_membership(repositories, name, node_id)

@@ -145,10 +145,10 @@ class NodeService(nodes_pb2_grpc.NodeServiceServicer):
         name = parse_resource_name(NODES, request.name)
         records = await self._deps.store.read(_read_node_records)
         await self._wait_if_unresponsive(name, context)
-        membership = await self._forgetter.preview(name, request.id)
+        membership = await self._forgetter.preview(name, request.id, request.is_stopped)
         impact = await self._inspect_impact(membership.node, context)
         if not request.validate_only:
-            membership = await self._forgetter.forget(name, membership.node.id)
+            membership = await self._forgetter.forget(name, membership.node.id, request.is_stopped)
         return nodes_pb2.ForgetNodeResponse(
             node=self._build_node_message(membership.node, records),
             consequences=(*describe_forget_effects(membership), *impact.warnings),

@@ -78,6 +78,7 @@ def take_over(soak: Soak) -> None:
     ]
     soak.kubectl("get namespaces")
     assert _query(soak, "select count(distinct number) from orders") == str(ROWS)
+    soak.wait_for("the registry is refilled", lambda: not soak.user.json("fairlead images ls")["refilling"])
     lost_images = [image["reference"] for image in soak.user.json("fairlead images ls")["lost_images"]]
     assert [item for item in lost_images if "/fairlead-test/" in item or f":{TAG_PREFIX}" in item] == []
 
