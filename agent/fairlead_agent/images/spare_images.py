@@ -15,6 +15,8 @@ from pathlib import Path
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_agent.runtime.port import RuntimeFailure
+from fairlead_wire.images.own_images import RESTIC_REPOSITORY
+from fairlead_wire.images.references import get_repository
 from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
 from fairlead_wire.util.atomic_files import read_or_empty, write_private
 
@@ -49,20 +51,24 @@ class SpareImageKeeper:
                 await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
     async def sync(self) -> None:
-        """Save the announced list, and pull the missing images while the disk has space. Raises OSError."""
+        """Save the announced list, and pull the missing images while the disk has space. Raises OSError.
+
+        restic is pulled regardless, because no volume can be restored without it.
+        """
         references = self.sources.current.spares
         if references is None:
             return
         if references != read_spare_images(self.state):
             await asyncio.to_thread(write_private, self.state / FILE_NAME, "\n".join(references).encode())
+        skipped = []
         for reference in references:
-            if await asyncio.to_thread(self.disk_usage) >= MAX_SPARE_IMAGE_DISK_USAGE:
-                _log.warning(
-                    "not pulling images for a takeover: Docker's disk is over %d%% full",
-                    MAX_SPARE_IMAGE_DISK_USAGE * 100,
-                )
-                return
+            is_essential = get_repository(reference) == RESTIC_REPOSITORY
+            if not is_essential and await asyncio.to_thread(self.disk_usage) >= MAX_SPARE_IMAGE_DISK_USAGE:
+                skipped.append(reference)
+                continue
             try:
                 await self.fetch(reference)
             except (HostFailure, RuntimeFailure, TimeoutError) as failure:
                 _log.warning("cannot keep image %s for a takeover: %s", reference, str(failure) or "the pull timed out")
+        if skipped:
+            _log.warning("not pulling %d images for a takeover: Docker's disk has too little free space", len(skipped))

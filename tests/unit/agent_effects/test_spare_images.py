@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.images.fetching import ImageFetcher
@@ -12,6 +13,7 @@ from fairlead_agent.images.gc_policy import RETENTION_SECONDS
 from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_agent.images.spare_images import SpareImageKeeper
 from fairlead_agent.machine.view import PersistentState
+from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_testing.agent.fake_runtime import FakeRuntime
 from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
 
@@ -66,6 +68,15 @@ async def test_pruned_image_returns_once_the_disk_has_space(tmp_path: Path) -> N
     assert not await holder.pass_retention()
     holder.usage = 0.5
     assert await holder.pass_retention() == {IMAGE}
+
+
+async def test_restic_is_pulled_however_full_the_disk_is(tmp_path: Path) -> None:
+    holder = Holder(tmp_path)
+    restic = f"{RESTIC_IMAGE}-build.0123456789ab"
+    holder.announce(IMAGE, restic)
+    fetch = AsyncMock()
+    await SpareImageKeeper(holder.sources, tmp_path, fetch, lambda: 0.99).sync()
+    fetch.assert_awaited_once_with(restic)
 
 
 async def test_rebuilt_controller_replaces_the_spare_image(tmp_path: Path) -> None:
