@@ -12,7 +12,13 @@ from contextlib import contextmanager
 import pytest
 
 from fairlead_cli.lab import product_cli
-from fairlead_testing.images.upstream_patches import PINNED_RUNC, PINNED_TRAEFIK, UpstreamPatches, add_patches
+from fairlead_testing.images.upstream_patches import (
+    PINNED_RUNC,
+    PINNED_TRAEFIK,
+    UpstreamPatches,
+    add_patches,
+    pull_traefik,
+)
 from fairlead_testing.images.upstream_release import serve_release
 from fairlead_testing.images.upstream_server import forward_into
 from fairlead_testing.lab.fresh_clone import trust_local_cas
@@ -43,6 +49,7 @@ RUNC = f"{CONTAINERD_HOME}/bin/runc"
 @pytest.fixture(scope="module")
 def upstream(tmp_path_factory):
     with serve_release(tmp_path_factory.mktemp("upstream")) as server_and_clone:
+        pull_traefik(server_and_clone[1])
         yield server_and_clone
 
 

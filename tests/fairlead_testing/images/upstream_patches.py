@@ -7,6 +7,7 @@ import lzma
 import os
 import shlex
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from fairlead_cli.builder import layers
 from fairlead_cli.builder.builder import ImageBuilder
@@ -15,11 +16,16 @@ from fairlead_cli.images import archive
 from fairlead_cli.update.debian import SECURITY_SUITE
 from fairlead_testing.images.module_proxy import publish_versions
 from fairlead_testing.images.upstream_server import UpstreamServer
-from fairlead_wire.images.references import get_repository
 from fairlead_wire.images.versions import PROGRAMS, format_image
 
 PINNED_RUNC, PINNED_TRAEFIK = PROGRAMS["runc"].version, PROGRAMS["traefik"].version
-_TRAEFIK_PATH = f"/v2/{get_repository(format_image('traefik', {'traefik': PINNED_TRAEFIK}))}"
+_PATH = "PATH=/usr/local/bin"
+
+
+def pull_traefik(checkout: Path) -> None:
+    """Make a copy of this checkout pull Traefik, because Go's checksum database cannot verify an invented patch."""
+    recipe = checkout / "deploy/images/traefik/recipe.toml"
+    recipe.write_text(f"upstream = true\n{recipe.read_text(encoding='utf-8')}", encoding="utf-8")
 
 
 def add_patches(version: str, count: int) -> str:
@@ -57,17 +63,14 @@ class UpstreamPatches:
         publish_versions(self.server, "runc", PINNED_RUNC, version, f"{add_patches(version, 1)}-rc.1")
 
     def publish_traefik(self, version: str, is_broken: bool = False) -> None:
-        """Publish the pinned image under another tag. In a broken one, Traefik rejects its flags."""
-        files, directory = self.server.files, self.server.directory
-        if is_broken:
-            program = layers.LayerFile(self.builder.build_binary("runc"), 0o755)
-            layers.write_layer({"/usr/local/bin/traefik": program}, directory / "layer")
-            layer = archive.adopt_blob(directory, directory / "layer")
-            config = archive.build_image_config({}, [layer], self.builder.architecture, "upstream")
-            image = archive.Image(archive.add_blob(directory, archive.encode_canonical_json(config)), (layer,), ())
-            self.server.publish_image(format_image("traefik", {"traefik": version}), {self.builder.architecture: image})
-        else:
-            files[f"{_TRAEFIK_PATH}/manifests/v{version}"] = files[f"{_TRAEFIK_PATH}/manifests/v{PINNED_TRAEFIK}"]
+        """Publish the pinned program under another tag, for `pull_traefik`. A broken Traefik rejects its flags."""
+        directory = self.server.directory
+        program = layers.LayerFile(self.builder.build_binary("runc" if is_broken else "traefik"), 0o755)
+        layers.write_layer({"/usr/local/bin/traefik": program}, directory / "layer")
+        layer = archive.adopt_blob(directory, directory / "layer")
+        config = archive.build_image_config({"Env": [_PATH]}, [layer], self.builder.architecture, "upstream")
+        image = archive.Image(archive.add_blob(directory, archive.encode_canonical_json(config)), (layer,), ())
+        self.server.publish_image(format_image("traefik", {"traefik": version}), {self.builder.architecture: image})
         publish_versions(self.server, "traefik", PINNED_TRAEFIK, version)
 
     def _list_tags(self, request) -> tuple[int, dict, bytes] | None:

@@ -35,7 +35,6 @@ UPSTREAM_CONFIGS = {
     "kube-proxy": {"Entrypoint": None, "Cmd": None},
     "etcd": {"Entrypoint": None, "Cmd": ["/usr/local/bin/etcd"], "User": "0"},
     "coredns": {"Entrypoint": ["/coredns"], "User": "65532:65532"},
-    "traefik": {"Entrypoint": ["/entrypoint.sh"], "Cmd": ["traefik"]},
     "local-path-provisioner": {"Entrypoint": None, "Cmd": ["local-path-provisioner"]},
 }
 """How upstream's image configurations differ from ours. The wrappers are absent, so a task that relies on one fails."""

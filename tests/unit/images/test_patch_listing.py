@@ -16,8 +16,8 @@ from fairlead_wire.images.patch_listing import MAX_LIST_BYTES, PatchListing, lis
 from fairlead_wire.util.parallel_lookups import run_lookups
 
 RUNC = "github.com/opencontainers/runc"
-VERSIONS = {"runc": "1.5.3", "traefik": "3.8.0", "kubernetes": "1.37.2", "etcd": "3.7.3", "metallb": "0.16.2"}
-TRAEFIK = "docker.io/library/traefik"
+VERSIONS = {"runc": "1.5.3", "flannel": "0.28.0", "kubernetes": "1.37.2", "etcd": "3.7.3", "metallb": "0.16.2"}
+FLANNEL = "ghcr.io/flannel-io/flannel"
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def test_only_final_versions_are_listed(server):
 
 def test_patches_stay_in_their_series_and_a_failure_hides_no_other_program(server):
     publish_versions(server, "runc", "1.5.2", "1.5.10", "1.5.3", "1.5.4", "1.6.0", "1.5.11-rc.1")
-    publish_versions(server, "traefik", "3.8.0")
+    publish_versions(server, "flannel", "0.28.0")
     publish_versions(server, "kubernetes", "1.37.3", "1.38.0")
     listing = list_patches(VERSIONS)
     assert listing.newer == {"runc": ("1.5.10", "1.5.4"), "kubernetes": ("1.37.3",)}
@@ -128,7 +128,7 @@ def test_a_patch_needs_all_its_upstream_images(server):
     repositories = {f"registry.k8s.io/{name}": ["v1.37.3", "v1.37.4"] for name in control_plane} | {
         "registry.k8s.io/kube-proxy": ["v1.37.3"],
         "registry.k8s.io/etcd": ["3.7.4-0"],
-        TRAEFIK: ["3.8", "latest", "v3.7.0", "v3.8.0", "v3.8.1", "v3.8.2", "v3.8.3-rc1"],
+        FLANNEL: ["0.28", "latest", "v0.27.0", "v0.28.0", "v0.28.1", "v0.28.2", "v0.28.3-rc1"],
         "quay.io/metallb/controller": ["v0.16.3"],
         "quay.io/metallb/speaker": [],
     }
@@ -136,8 +136,8 @@ def test_a_patch_needs_all_its_upstream_images(server):
     for patch in ("v1.37.3", "v1.37.4"):
         for name in ("kubernetes-node-linux-amd64.tar.gz", "bin/linux/amd64/kubectl"):
             server.publish_file(f"https://dl.k8s.io/release/{patch}/{name}", b"")
-    published = {"kubernetes": ("1.37.3",), "traefik": ("3.8.2", "3.8.1"), "etcd": ("3.7.4",), "restic": ("0.18.2",)}
-    tagged = {"kubernetes": ("1.37.4", "1.37.3"), "traefik": ("3.8.3", "3.8.2", "3.8.1"), "metallb": ("0.16.3",)}
+    published = {"kubernetes": ("1.37.3",), "flannel": ("0.28.2", "0.28.1"), "etcd": ("3.7.4",), "restic": ("0.18.2",)}
+    tagged = {"kubernetes": ("1.37.4", "1.37.3"), "flannel": ("0.28.3", "0.28.2", "0.28.1"), "metallb": ("0.16.3",)}
     listing = PatchListing(published | tagged, {"helm": "Failed."})
     assert find_published_patches(listing, VERSIONS) == PatchListing(published, {"helm": "Failed."})
 
@@ -153,9 +153,9 @@ def test_a_patch_needs_its_released_files_and_a_failing_site_is_named(server):
 
 def test_a_full_page_without_a_link_is_continued(server, monkeypatch):
     monkeypatch.setattr(tag_listing, "PAGE_SIZE", 2)
-    server.serve(f"/v2/{TRAEFIK}/tags/list?n=2", b'{"tags": ["latest", "v3.8.0"]}')
-    server.serve(f"/v2/{TRAEFIK}/tags/list?n=2&last=v3.8.0", b'{"tags": ["v3.8.1"]}')
-    assert list_traefik_failures() == []
+    server.serve(f"/v2/{FLANNEL}/tags/list?n=2", b'{"tags": ["latest", "v0.28.0"]}')
+    server.serve(f"/v2/{FLANNEL}/tags/list?n=2&last=v0.28.0", b'{"tags": ["v0.28.1"]}')
+    assert list_flannel_failures() == []
 
 
 def test_a_redirect_may_drop_the_query_as_on_registry_k8s_io(server, monkeypatch):
@@ -168,40 +168,40 @@ def test_a_redirect_may_drop_the_query_as_on_registry_k8s_io(server, monkeypatch
 
 
 def test_a_failing_registry_drops_only_its_program(server):
-    serve_tags(server, {TRAEFIK: ["v3.8.1"]})
-    result = find_published_patches(PatchListing({"traefik": ("3.8.1",), "etcd": ("3.7.4",)}), VERSIONS)
-    assert (result.newer, set(result.failures)) == ({"traefik": ("3.8.1",)}, {"etcd"})
+    serve_tags(server, {FLANNEL: ["v0.28.1"]})
+    result = find_published_patches(PatchListing({"flannel": ("0.28.1",), "etcd": ("3.7.4",)}), VERSIONS)
+    assert (result.newer, set(result.failures)) == ({"flannel": ("0.28.1",)}, {"etcd"})
 
 
-def list_traefik_failures(seconds=0.0):
-    result = find_published_patches(PatchListing({"traefik": ("3.8.1",)}, seconds=seconds), VERSIONS)
+def list_flannel_failures(seconds=0.0):
+    result = find_published_patches(PatchListing({"flannel": ("0.28.1",)}, seconds=seconds), VERSIONS)
     assert bool(result.newer) != bool(result.failures)
     return list(result.failures)
 
 
-@pytest.mark.parametrize(("limited", "wait", "failures"), [(1, "0", []), (2, "0", ["traefik"]), (1, "60", ["traefik"])])
+@pytest.mark.parametrize(("limited", "wait", "failures"), [(1, "0", []), (2, "0", ["flannel"]), (1, "60", ["flannel"])])
 def test_a_registry_gets_one_short_wait(server, limited, wait, failures):
-    serve_tags(server, {TRAEFIK: ["v3.8.1"]}, limited, wait)
-    assert list_traefik_failures() == failures
+    serve_tags(server, {FLANNEL: ["v0.28.1"]}, limited, wait)
+    assert list_flannel_failures() == failures
 
 
-@pytest.mark.parametrize("body", [b"<html>", b"[]", b'{"tags": "v3.8.1"}', b'{"tags": [[]]}'])
+@pytest.mark.parametrize("body", [b"<html>", b"[]", b'{"tags": "v0.28.1"}', b'{"tags": [[]]}'])
 def test_an_invalid_tag_list_is_a_failure(server, body):
     server.intercept = lambda request: (200, {}, body)
-    assert list_traefik_failures() == ["traefik"]
+    assert list_flannel_failures() == ["flannel"]
 
 
 def test_paging_is_bounded_and_stays_in_the_repository(server, monkeypatch):
     monkeypatch.setattr(tag_listing, "MAX_PAGES", 3)
     server.intercept = lambda request: (200, {"Link": "</v2/other/tags/list?last=a>; rel=next"}, b'{"tags": null}')
-    assert list_traefik_failures() == ["traefik"]
-    assert server.requests[1:] == [f"/v2/{TRAEFIK}/tags/list?last=a"] * 2
+    assert list_flannel_failures() == ["flannel"]
+    assert server.requests[1:] == [f"/v2/{FLANNEL}/tags/list?last=a"] * 2
 
 
 def test_the_registries_get_only_the_time_that_the_listing_left(server, monkeypatch):
     release = threading.Event()
     monkeypatch.setattr(tag_listing.TagListClient, "find_tags", lambda self, wanted: release.wait(5) and wanted)
     try:
-        assert list_traefik_failures(TOTAL_SECONDS) == ["traefik"]
+        assert list_flannel_failures(TOTAL_SECONDS) == ["flannel"]
     finally:
         release.set()

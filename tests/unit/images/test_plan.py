@@ -74,6 +74,11 @@ def test_helm_has_one_version_in_its_tag_its_download_and_its_source_build() -> 
     assert RECIPES.recipes["helm"].images[0].endswith(f":{version.removeprefix('v')}")
 
 
+def test_traefik_always_has_the_fix_for_truncated_responses() -> None:
+    assert not UPSTREAM.has_upstream_parts("traefik")
+    assert RECIPES.modules["traefik"].trimmed["traefik"].substitutions
+
+
 def test_every_pinned_digest_belongs_to_an_upstream_image() -> None:
     references = {normalize_reference(recipe.images[0]) for recipe in RECIPES.recipes.values() if recipe.upstream}
     assert RECIPES.digests

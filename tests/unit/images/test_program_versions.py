@@ -116,7 +116,7 @@ def test_caveats_name_the_untested_versions_and_unverified_inputs_of_the_selecte
         assert all(f"not tested with {program} {PATCHES[program]}." in text for text in (upstream, source))
         assert f"{program} v{PATCHES[program]} source code" in source
     assert f"/v{PATCHES['runc']}/runc.amd64 " in upstream
-    assert f"traefik:v{PATCHES['traefik']} (pulled by tag)" in upstream
+    assert f"traefik v{PATCHES['traefik']} source code" in upstream
     assert "helm" not in upstream + source
 
 
@@ -125,7 +125,7 @@ def test_versions_of_fairlead_0_4_0_keep_their_references_and_checksums() -> Non
     recipes = load_recipes(ROOT, "", versions | {"flannel": "0.28.10", "metrics-server": "0.9.0"})
     assert recipes.recipes["containerd"].images == ("fairlead/containerd:2.4.3-1",)
     variant = BuildVariant(recipes, "upstream", "arm64")
-    assert all(map(variant.get_pinned_digest, ("traefik", "etcd", "flannel", "metrics-server")))
+    assert all(map(variant.get_pinned_digest, ("etcd", "flannel", "metrics-server")))
     assert all(variant.find_download(recipes.find_binary(name)).url in recipes.checksums for name in ("runc", "helm"))
 
 

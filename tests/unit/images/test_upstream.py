@@ -32,7 +32,6 @@ NGINX, ETCD = "docker.io/library/nginx:latest", "registry.k8s.io/etcd:3.7.3-0"
 WITHOUT_KNOWN_CHECKSUM = (
     "containerd-static-2.4.3-",
     "helm-v4.3.3-",
-    "traefik:v3.8.3 ",
     "v1.5.4/runc.",
 )
 """`make update-pins` adds their pins on a machine with internet access."""
@@ -235,9 +234,9 @@ def test_unpinned_patch_of_a_program_is_verified_against_the_checksum_on_its_sit
 
 
 def test_unpinned_patch_of_an_image_is_pulled_by_tag(upstream, make_builder, tmp_path):
-    reference = "docker.io/library/traefik:v3.8.99"
+    reference = "ghcr.io/flannel-io/flannel:v0.28.99"
     digest = upstream.publish_image(reference, {detect_architecture(): make_image(tmp_path, detect_architecture())})
-    built = make_builder(versions={"traefik": "3.8.99"}).build(["traefik"])["traefik"]
+    built = make_builder(versions={"flannel": "0.28.99"}).build(["flannel"])["flannel"]
     assert (built.images, built.provenance) == ((reference,), Provenance("pulled", (Source(reference, digest),)))
 
 

@@ -39,9 +39,9 @@ def test_upgrade_checks_the_server_before_it_builds():
 
 def test_required_disk_space_depends_on_the_images_and_their_source():
     everything = choose_images(build_server(free_kib=6 * GIB), None, "")
-    ingress = replace(everything, names=frozenset({"traefik"}))
-    check_supply(ingress, FleetAccess(""))
-    for images in (everything, replace(ingress, source="source")):
+    pulled = replace(everything, names=frozenset({"kube-proxy"}))
+    check_supply(pulled, FleetAccess(""))
+    for images in (everything, replace(pulled, source="source")):
         with pytest.raises(Refused):
             check_supply(images, FleetAccess(""))
 

@@ -35,7 +35,7 @@ from fairlead_testing.install_servers import CONTROLLER, DirectoryHost, build_se
 from fairlead_wire.errors import Refused
 
 NAMES = frozenset({"etcd", "kubelet"})
-TRAEFIK = frozenset({"traefik"})
+BUSYBOX = frozenset({"busybox"})
 PROBE_FUNCTIONS = ("print_download_settings", "send_requests", "read_docker_config", "query_credential_helper")
 
 
@@ -151,7 +151,8 @@ def list_hosts(source="upstream", names=None, **settings):
 def test_hosts_follow_from_the_recipes_and_settings():
     packages = {"pypi.org", "proxy.golang.org", "deb.debian.org"}
     assert list_hosts() > {"registry.k8s.io", "dl.k8s.io", "registry-1.docker.io", "github.com", *packages}
-    assert list_hosts(names={"traefik"}) == {"registry-1.docker.io", "pypi.org"}
+    assert list_hosts(names={"busybox"}) == {"registry-1.docker.io", "pypi.org"}
+    assert list_hosts(names={"traefik"}) == {"proxy.golang.org", "pypi.org"}
     assert list_hosts("source") == packages
     assert list_hosts("source", variables={"GOPROXY": "off"}, has_pip_settings=True, has_container_proxy=True) == set()
     mirrors = dict.fromkeys(MIRROR_VARIABLES, "https://mirror.test")
@@ -167,21 +168,21 @@ def test_servers_without_head_pass(host, mirror, status):
 
 @pytest.fixture
 def hub(mirror, tmp_path, monkeypatch):
-    """Return a registry with tokens and pull limits that has Traefik's image, in place of Docker Hub."""
+    """Return a registry with tokens and pull limits that has the BusyBox image, in place of Docker Hub."""
     monkeypatch.delenv("FAIRLEAD_REGISTRY_MIRROR")
     with run_upstream_server(tmp_path / "hub") as server:
         monkeypatch.setattr("fairlead_cli.builder.upstream.routes.DOCKER_HUB_URL", server.url)
         server.intercept = PullLimits({"": 1, "robot": 1}, {"robot": 'hunter"2'})
         images = choose_images(build_server(), None, "")
         version = (
-            images.load_variant().get_pinned_digest("traefik") or images.list_references()["traefik"].split(":")[1]
+            images.load_variant().get_pinned_digest("busybox") or images.list_references()["busybox"].split(":")[1]
         )
-        server.serve(f"/v2/library/traefik/manifests/{version}", b"{}")
+        server.serve(f"/v2/library/busybox/manifests/{version}", b"{}")
         yield server
 
 
 def test_manifest_is_found_with_a_token_and_without_using_a_pull(host, hub):
-    assert find_problem(host, TRAEFIK) == ""
+    assert find_problem(host, BUSYBOX) == ""
     assert [path.split("?")[0].split("/")[1] for path in hub.requests] == ["v2", "token", "v2"]
     assert hub.intercept.remaining[""] == 1
 
@@ -192,24 +193,24 @@ def test_one_lost_connection_to_a_registry_passes(curl_host, hub):
             request.connection.shutdown(socket.SHUT_RDWR)
 
     hub.intercept = drop_first
-    assert find_problem(curl_host, TRAEFIK) == ""
+    assert find_problem(curl_host, BUSYBOX) == ""
 
 
 def test_missing_tag_is_reported(host, hub):
     hub.files.clear()
-    assert "404" in find_problem(host, TRAEFIK)
+    assert "404" in find_problem(host, BUSYBOX)
 
 
 def test_blocked_token_service_is_named(curl_host, hub, mirror):
     hub.intercept = lambda _: (401, {"WWW-Authenticate": f'Bearer realm="{mirror.url}/token"'}, b"")
     mirror.respond = lambda _, path: 403 if "token" in path else 200
-    assert urlsplit(mirror.url).netloc in find_problem(curl_host, TRAEFIK)
+    assert urlsplit(mirror.url).netloc in find_problem(curl_host, BUSYBOX)
 
 
 def test_registry_cannot_add_options_to_curl(curl_host, hub):
     realm = f'"{hub.url}/token\r\n output = written\r\n #"'
     hub.intercept = lambda _: (401, {"WWW-Authenticate": f"Bearer realm={realm}"}, b"")
-    assert find_problem(curl_host, TRAEFIK)
+    assert find_problem(curl_host, BUSYBOX)
     assert not curl_host.locate("written").exists()
 
 
@@ -218,33 +219,33 @@ def test_registry_cannot_add_options_to_curl(curl_host, hub):
 )
 def test_rate_limit_passes_only_if_it_is_short(curl_host, hub, headers, failures, passes):
     hub.intercept = lambda _: (429, headers, b"") if len(hub.requests) <= failures else None
-    assert (find_problem(curl_host, TRAEFIK) == "") == passes
+    assert (find_problem(curl_host, BUSYBOX) == "") == passes
 
 
 def test_pull_limit_is_reported_with_a_login_that_works_without_docker(host, hub):
     hub.intercept.remaining[""] = 0
-    assert "`docker login` as root on web-1" in find_problem(host, TRAEFIK)
-    [advice] = [line for line in find_problem(host, TRAEFIK, programs="apt-get flock").splitlines() if "auths" in line]
+    assert "`docker login` as root on web-1" in find_problem(host, BUSYBOX)
+    [advice] = [line for line in find_problem(host, BUSYBOX, programs="apt-get flock").splitlines() if "auths" in line]
     config = advice[advice.index("{") :].replace("USER", "robot")
     host.put("/root/.docker/config.json", config.replace("TOKEN", "wrong"))
-    assert "401" in find_problem(host, TRAEFIK)
+    assert "401" in find_problem(host, BUSYBOX)
     host.put("/root/.docker/config.json", config.replace("TOKEN", 'hunter\\"2'))
-    assert find_problem(host, TRAEFIK) == ""
+    assert find_problem(host, BUSYBOX) == ""
 
 
 def test_limit_must_cover_every_image_of_the_registry(curl_host, hub):
     limits = {"RateLimit-Remaining": "1;w=21600"}
     hub.intercept = lambda _: (200, limits, b"")
-    assert "docker login" in find_problem(curl_host, TRAEFIK | {"busybox"})
+    assert "docker login" in find_problem(curl_host, BUSYBOX | {"busybox"})
     limits["RateLimit-Remaining"] = "9;w=21600"
-    assert find_problem(curl_host, TRAEFIK | {"busybox"}) == ""
+    assert find_problem(curl_host, BUSYBOX | {"busybox"}) == ""
 
 
 @pytest.mark.parametrize(("remaining", "passes"), [("0;w=1", True), ("0", True), ("0;w=3600", False)])
 def test_limit_that_ends_within_the_retries_of_the_build_passes(curl_host, hub, remaining, passes):
     methods = []
     hub.intercept = lambda request: methods.append(request.command) or (200, {"RateLimit-Remaining": remaining}, b"")
-    assert (find_problem(curl_host, TRAEFIK) == "") == passes
+    assert (find_problem(curl_host, BUSYBOX) == "") == passes
     assert set(methods) == {"HEAD"}
 
 
@@ -256,7 +257,7 @@ def test_login_of_a_credential_helper_is_in_no_argument_or_variable(host, hub):
     host.locate(f"/bin/{client}").rename(host.locate("/bin/client"))
     recorder = 'printf "%s\\n" "$*" >>calls; env >>calls; exec client "$@"'
     write_programs(host.locate("/bin"), stubs={"docker-credential-vault": f"printf %s '{login}'", client: recorder})
-    assert find_problem(host, TRAEFIK) == ""
+    assert find_problem(host, BUSYBOX) == ""
     calls = host.locate("calls").read_text()
     assert not [secret for secret in ("hunter", base64.b64encode(b"robot:").decode(), "robot.ttt") if secret in calls]
 
@@ -273,7 +274,7 @@ def test_identity_token_is_exchanged(host, hub):
     hub.intercept = intercept
     limits.remaining[""] = 0
     host.put("/root/.docker/config.json", '{"auths": {"https://index.docker.io/v1/": {"identitytoken": "secret"}}}')
-    assert find_problem(host, TRAEFIK) == ""
+    assert find_problem(host, BUSYBOX) == ""
 
 
 def test_python_on_the_server_falls_back_to_ipv4(mirror, tmp_path, monkeypatch):
@@ -282,7 +283,7 @@ def test_python_on_the_server_falls_back_to_ipv4(mirror, tmp_path, monkeypatch):
     with drop_ipv6() as resolver:
         host.put("/sitecustomize.py", resolver)
         write_programs(host.locate("/bin"), stubs={"python3": f'shift; PYTHONPATH=. exec {sys.executable} "$@"'})
-        assert find_problem(host, TRAEFIK) == ""
+        assert find_problem(host, BUSYBOX) == ""
 
 
 @pytest.mark.parametrize("blocked", ["/v2/registry.k8s.io/", "/dl.k8s.io/"])
@@ -336,7 +337,7 @@ def test_registries_are_also_tried_with_the_mirrors_and_proxy_of_docker(monkeypa
         return outputs.get(function) or "\n".join(f"{number} {response}" for number in works)
 
     host = SimpleNamespace(name="web-1", read=read)
-    assert find_problem(host, frozenset({"traefik"})) == ""
+    assert find_problem(host, frozenset({"busybox"})) == ""
     assert find_problem(host, frozenset({"etcd"}))
 
 
@@ -387,7 +388,7 @@ def test_resumed_build_is_not_refused_because_its_cache_may_have_the_download(cu
 @pytest.mark.parametrize(("option", "advised"), [("--images-from", ["--images-from"]), ("", [])])
 def test_advice_names_only_the_source_option_of_the_running_command(curl_host, hub, option, advised):
     hub.files.clear()
-    images = replace(choose_images(build_server(host=curl_host), None, ""), names=TRAEFIK)
+    images = replace(choose_images(build_server(host=curl_host), None, ""), names=BUSYBOX)
     with pytest.raises(Refused) as raised:
         require_downloads(images, FleetAccess("", source_option=option))
     assert re.findall(r"(--[\w-]+) source", raised.value.problems[0].what) == advised

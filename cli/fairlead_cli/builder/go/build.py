@@ -129,7 +129,8 @@ def create_verifying_go(subject: str, toolchain: GoToolchain, step: StepReporter
     database = environment["GOSUMDB"]
     advice = (
         f"Check that {subject} exists, and that the Go module proxy and {database} are reachable. If "
-        f"{subject} requires a newer Go than {toolchain.version}, use `--from upstream`."
+        f"{subject} requires a newer Go than {toolchain.version}, upgrade Fairlead. "
+        "Except for Traefik and restic, `--from upstream` also works."
     )
 
     def run_go(directory: Path, arguments: Sequence[str]) -> str:

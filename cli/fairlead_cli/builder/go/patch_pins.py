@@ -65,7 +65,7 @@ def require_patch(module: GoModule, directory: Path, release: str, run_go: RunGo
     if selected != release:
         raise ImageError(
             f"Cannot build {module.package} {release}: another Go module requires {selected}.",
-            "Use that version, or add `--from upstream`.",
+            "Use that version. Except for Traefik and restic, `--from upstream` also works.",
         )
 
 
