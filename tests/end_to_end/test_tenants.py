@@ -38,7 +38,9 @@ def tenant_users(lab, tmp_path_factory):
         users = []
         for tenant, user in (("shop", "alice"), ("blog", "bob")):
             file = tmp_path_factory.mktemp(user) / "kubeconfig"
-            lab.run("kubeconfig", "lab", "--tenant", tenant, "--user", user, "--ttl", "8h", "--out", str(file))
+            lab.run(
+                "kubeconfig", "lab", "--static", "--tenant", tenant, "--user", user, "--ttl", "8h", "--out", str(file)
+            )
             users.append(lab.kubectl.with_kubeconfig(file))
             users[-1].apply_objects(
                 build_pod("near", "lab-2"), build_pod("far", "lab-3"), build_service("far", type="LoadBalancer")

@@ -164,7 +164,7 @@ class LabCluster:
 
     def refresh_kubeconfig(self) -> None:
         """Point kubectl at a current control plane node, with a new certificate."""
-        self.run("kubeconfig", self.name, "--out", str(self.kubeconfig))
+        self.run("kubeconfig", self.name, "--static", "--out", str(self.kubeconfig))
 
     def delete_cluster(self) -> None:
         """Delete the cluster and its data, if a cluster exists."""

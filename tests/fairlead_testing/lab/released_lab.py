@@ -123,7 +123,7 @@ def run_released_fleet(
         settings.save_addons(lab, AddonSet.NONE)
         fairlead = (programs / "fairlead", "--context", name)
         _run_command(*fairlead, "apply", "-f", prepare_spec(lab))
-        _run_command(*fairlead, "kubeconfig", name, "--out", lab.kubeconfig)
+        _run_command(*fairlead, "kubeconfig", name, "--static", "--out", lab.kubeconfig)
         mixed = MixedLab(lab)
         mixed.expected_components = mixed.expected_components - {"cri-dockerd"} | {component}
         yield mixed

@@ -83,7 +83,9 @@ def test_spec_that_does_not_fit_the_nodes_is_rejected(fairlead, cluster, spec, l
 def test_kubeconfig_is_issued_for_a_tenant_admin(fairlead, cluster, spec):
     spec.write_text(f"{SPEC}  tenants: {{shop: {{admins: [alice]}}}}\n")
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
-    kubeconfig = yaml.safe_load(fairlead("kubeconfig", "lab", "--tenant", "shop", "--user", "alice", "--ttl", "8h").out)
+    kubeconfig = yaml.safe_load(
+        fairlead("kubeconfig", "lab", "--static", "--tenant", "shop", "--user", "alice", "--ttl", "8h").out
+    )
     certificate = x509.load_pem_x509_certificate(b64decode(kubeconfig["users"][0]["user"]["client-certificate-data"]))
     assert certificate.subject.rfc4514_string() == "CN=tenant:shop:alice"
     assert certificate.not_valid_after_utc - certificate.not_valid_before_utc == timedelta(hours=8) + BACKDATE_PERIOD
@@ -97,6 +99,6 @@ def test_kubeconfig_is_issued_for_a_tenant_admin(fairlead, cluster, spec):
         "--tenant blog --user alice": ("blog not found", "shop"),
         "--ttl 400d": ("365d",),
     }.items():
-        refused = fairlead("kubeconfig", "lab", *arguments.split())
+        refused = fairlead("kubeconfig", "lab", "--static", *arguments.split())
         refused.expect_error(*terms)
         assert refused.out == ""

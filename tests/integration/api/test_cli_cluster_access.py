@@ -212,10 +212,14 @@ def test_invalid_access_is_refused_for_both_kinds(fairlead, cluster):
 
 
 @slow
-def test_only_merge_uses_the_plugin_by_default(fairlead, cluster, tmp_path, monkeypatch):
+def test_only_static_issues_a_key_that_cannot_be_revoked(fairlead, cluster, tmp_path, monkeypatch):
     path = tmp_path / "kubeconfig"
     monkeypatch.setenv("KUBECONFIG", str(path))
-    for options, is_exec in {"--merge": True, "--merge --ttl 8h": False, f"--out {path}": False}.items():
+    assert "client-key-data" not in fairlead("kubeconfig", "lab").out
+    fairlead("kubeconfig", "lab", "--ttl", "8h").expect_error("--static")
+    assert list_static(fairlead) == []
+    cases = {"--merge": True, "--merge --static": False, f"--out {path}": True, f"--static --out {path}": False}
+    for options, is_exec in cases.items():
         assert fairlead("kubeconfig", "lab", *options.split()).code == 0
         config = yaml.safe_load(path.read_text())
         [user], [server] = config["users"], config["clusters"]
@@ -224,7 +228,7 @@ def test_only_merge_uses_the_plugin_by_default(fairlead, cluster, tmp_path, monk
 
 
 @slow
-def test_merge_is_static_with_an_older_controller(fairlead, cluster, tmp_path, monkeypatch):
+def test_merge_is_never_static_with_an_older_controller(fairlead, cluster, tmp_path, monkeypatch):
     async def fail_as_unimplemented(*_):
         error = FairleadError("Too old.")
         error.code = "UNIMPLEMENTED"
@@ -232,9 +236,7 @@ def test_merge_is_static_with_an_older_controller(fairlead, cluster, tmp_path, m
 
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "merged"))
     monkeypatch.setattr("fairlead_cli.commands.access.kubeconfig.create_exec_kubeconfig", fail_as_unimplemented)
-    assert fairlead("kubeconfig", "lab", "--merge", "--exec").code == 1
-    assert fairlead("kubeconfig", "lab", "--merge").code == 0
-    assert "client-key-data" in (tmp_path / "merged").read_text()
+    assert (fairlead("kubeconfig", "lab", "--merge").code, list_static(fairlead)) == (1, [])
 
 
 @slow
@@ -299,7 +301,7 @@ def test_sso_user_gets_no_access_beyond_the_login(beside, fairlead, cluster, spe
     spec.write_text(f"{SPEC}  tenants: {{shop: {{admins: ['sso:ben']}}}}\n")
     assert fairlead("apply", "-f", "cluster.yaml").code == 0
     add_user("sso:ben", Role.ADMIN, days=1)
-    assert fairlead("kubeconfig", "lab", "--context", "ben").code == 0
+    assert fairlead("kubeconfig", "lab", "--static", "--context", "ben").code == 0
     [record] = beside.store(lambda repositories: repositories.kubeconfigs.list_unexpired(0))
     assert record.expires_at - record.issued_at <= 86_400
     tenant = fairlead("credential", "lab", "--tenant", "shop", "--context", "ben")
@@ -342,13 +344,13 @@ def test_cache_hit_imports_no_large_library_and_parallel_misses_succeed(beside, 
 def test_exec_kubeconfig_follows_a_rotation_and_a_static_one_is_marked(beside, fairlead, cluster, advance_clock):
     plugin, ca_file = create_exec(fairlead)
     old_ca = ca_file.read_text()
-    assert fairlead("kubeconfig", "lab").code == 0
+    assert fairlead("kubeconfig", "lab", "--static").code == 0
     start_rotation(beside)
     apply_step(beside, KeyStep.ACTIVATE)
     advance_clock(61)
     assert "new CA" in fairlead(*plugin["args"]).err
     assert len(x509.load_pem_x509_certificates(ca_file.read_bytes())) == 2
-    assert fairlead("kubeconfig", "lab").code == 0
+    assert fairlead("kubeconfig", "lab", "--static").code == 0
     assert [entry["state"] for entry in list_static(fairlead)] == ["valid", "valid"]
 
     apply_step(beside, KeyStep.DROP)
@@ -361,10 +363,10 @@ def test_exec_kubeconfig_follows_a_rotation_and_a_static_one_is_marked(beside, f
 
 def test_revocation_ends_join_tokens_and_reports_static_kubeconfigs(beside, fairlead, cluster, add_user):
     add_user("ben", Role.ADMIN)
-    config = yaml.safe_load(fairlead("kubeconfig", "lab", "--context", "ben").out)
+    config = yaml.safe_load(fairlead("kubeconfig", "lab", "--static", "--context", "ben").out)
     certificate = x509.load_pem_x509_certificate(b64decode(config["users"][0]["user"]["client-certificate-data"]))
-    assert fairlead("kubeconfig", "lab", "--read-only", "--user", "ben").code == 0
-    assert fairlead("kubeconfig", "lab").code == 0
+    assert fairlead("kubeconfig", "lab", "--static", "--read-only", "--user", "ben").code == 0
+    assert fairlead("kubeconfig", "lab", "--static").code == 0
     for name in ("ben", "test"):
         assert fairlead("token", "create", "--context", name).code == 0
 
@@ -402,18 +404,18 @@ def test_records_are_bounded_without_hiding_the_longest_access(beside, fairlead,
 
     monkeypatch.setattr(kubeconfig_repository, "MAX_RECORDS_PER_REQUESTER", 2)
     add_user("ben", Role.ADMIN)
-    assert fairlead("kubeconfig", "lab", "--ttl", "1h", "--context", "ben").code == 0
+    assert fairlead("kubeconfig", "lab", "--static", "--ttl", "1h", "--context", "ben").code == 0
     for hours in (9, 2, 4, 3):
-        assert fairlead("kubeconfig", "lab", "--ttl", f"{hours}h").code == 0
+        assert fairlead("kubeconfig", "lab", "--static", "--ttl", f"{hours}h").code == 0
     assert list_stored() == [("anna", 4), ("anna", 9), ("ben", 1)]
     beside.server.ahead = 5 * 3600
     assert len(list_static(fairlead)) == 1
-    assert fairlead("kubeconfig", "lab", "--ttl", "1h").code == 0
+    assert fairlead("kubeconfig", "lab", "--static", "--ttl", "1h").code == 0
     assert list_stored() == [("anna", 1), ("anna", 9)]
 
 
 def test_kubeconfig_warns_of_access_that_cannot_be_revoked_or_includes_logs(fairlead, cluster):
-    static = fairlead("kubeconfig", "lab").err
+    static = fairlead("kubeconfig", "lab", "--static").err
     read_only = fairlead("kubeconfig", "lab", "--exec", "--read-only").err
     assert ("certs rotate lab --ca cluster" in static, "logs" in static) == (True, False)
     assert ("certs rotate" in read_only, "logs" in read_only) == (False, True)

@@ -208,7 +208,7 @@ def test_cluster_ls_and_show_print_cluster_details(fairlead: Run, cluster: str) 
 
 
 def test_kubeconfig_has_endpoint_and_matching_key_pair(fairlead: Run, cluster: str) -> None:
-    printed = fairlead("kubeconfig", "lab")
+    printed = fairlead("kubeconfig", "lab", "--static")
     kubeconfig = yaml.safe_load(printed.out)
     assert kubeconfig["current-context"] == "fairlead-lab"
     assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://192.0.2.11:6443"

@@ -102,10 +102,13 @@ def test_bare_kubeconfig_offers_revocable_access(
         assert (declined.code, "client-key-data" in declined.out, path.exists()) == (1, False, False)
     for result in (
         fairlead("kubeconfig"),
-        terminal("", "kubeconfig", "--static"),
         terminal("", "kubeconfig", "--out", "-"),
         terminal("\n", "kubeconfig", "--group", "deployers"),
     ):
-        assert ("client-key-data" in result.out, path.exists()) == (True, False)
+        assert ([list(user["user"]) for user in yaml.safe_load(result.out)["users"]], path.exists()) == (
+            [["exec"]],
+            False,
+        )
+    assert "client-key-data" in terminal("", "kubeconfig", "--static").out
     assert terminal("\n", "kubeconfig").code == 0
     assert [list(user["user"]) for user in yaml.safe_load(path.read_text())["users"]] == [["exec"]]

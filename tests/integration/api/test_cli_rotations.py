@@ -112,9 +112,9 @@ def test_paused_rotation_shows_its_dependents_and_can_be_undone(fairlead: Run, f
     before, objects = fleet.read_rings()[KeyName.CLUSTER].trusted, fleet.agents["lab-1"].objects
     objects["pods"] = [build_pod("old", "2020-01-01T00:00:00Z"), build_pod("restarted", "2999-01-01T00:00:00Z")]
     objects["tokensecrets"] = [{"metadata": {"name": "ci", "namespace": "shop"}}]
-    assert fairlead("kubeconfig", "lab", "--read-only", "--user", "before", "--out", "before").code == 0
+    assert fairlead("kubeconfig", "lab", "--static", "--read-only", "--user", "before", "--out", "before").code == 0
     read_json(fairlead, *ROTATE, "--ca", "cluster", *YES, "--pause-before-drop")
-    assert fairlead("kubeconfig", "lab", "--read-only", "--user", "after", "--out", "after").code == 0
+    assert fairlead("kubeconfig", "lab", "--static", "--read-only", "--user", "after", "--out", "after").code == 0
     assert list_dependents(read_json(fairlead, "certs", "dependents", "lab")) == {
         "kubeconfigs": ["before"],
         "nodes": [],

@@ -181,7 +181,7 @@ def test_later_kubeconfigs_keep_the_routes_even_during_an_outage(lab, fairlead):
     for _ in ("running", "stopped"):
         assert fairlead("kubeconfig", "lab", "--merge").code == 0
         assert read_files(lab) == [BY_PUBLIC_ADDRESS] * 2
-        for options in ((), ("--read-only",)):
+        for options in (("--static",), ("--read-only",)):
             assert (
                 read_hosts(json.loads(fairlead("kubeconfig", "lab", *options, "-o", "json").out)) == BY_PUBLIC_ADDRESS
             )

@@ -1,14 +1,10 @@
-"""`fairlead kubeconfig`: issues a user's kubeconfig. The private key is generated locally and never sent.
-
-`--out` writes a static kubeconfig by default, because programs copy that file to other machines.
-"""
+"""`fairlead kubeconfig`: issues a user's kubeconfig. The private key is generated locally and never sent."""
 
 from __future__ import annotations
 
 import sys
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from enum import Enum, auto
 from pathlib import Path
 from typing import Annotated
 
@@ -16,7 +12,7 @@ import typer
 
 from fairlead_cli.commands.access.credential import GroupOption, ReadOnlyOption, TenantOption, UserOption
 from fairlead_cli.commands.access.tokens import parse_duration
-from fairlead_cli.connection.client import UNKNOWN_THERE, Client
+from fairlead_cli.connection.client import Client
 from fairlead_cli.framework.operation import format_command
 from fairlead_cli.framework.options import (
     ClusterName,
@@ -51,18 +47,10 @@ from fairlead_wire.reasons import Reason
 from fairlead_wire.util.text_files import read_text
 
 READ_ONLY_NOTE = "Note: Read-only access includes pod logs, ConfigMaps and the environment variables in pod specs."
+LOCAL_NOTE = "Note: This kubeconfig works only on this machine. With --static, it can be copied, but not revoked."
 _LIST_VERBS = ("ls", "list")
 
 app = create_command_app()
-
-
-class _Kind(Enum):
-    """How a kubeconfig authenticates."""
-
-    EXEC = auto()
-    STATIC = auto()
-    EXEC_IF_SUPPORTED = auto()
-    """Static if the controller is too old for the exec plugin."""
 
 
 @dataclass(frozen=True)
@@ -82,34 +70,22 @@ class _Request:
                 "Cannot use --out and --merge together.",
                 "Use --out to write a separate file, or --merge to update your existing kubeconfig.",
             )
-        if self.use_plugin and self.ttl:
+        if self.ttl and self.use_plugin is not False:
             raise Invalid(
-                "Cannot use --exec and --ttl together, because the exec plugin renews its certificates automatically.",
-                "Remove --ttl, or use --static.",
+                "Cannot use --ttl without --static, because the exec plugin renews its certificates automatically.",
+                "Remove --ttl, or use --static for a kubeconfig that cannot be revoked.",
             )
-
-    def add_member_defaults(self, own_tenant: str) -> _Request:
-        """Return the request of a tenant's member, who gets an exec kubeconfig for that tenant by default."""
-        access = replace(self.access, tenant=self.access.tenant or own_tenant)
-        use_plugin = not self.ttl if self.use_plugin is None else self.use_plugin
-        return replace(self, access=access, use_plugin=use_plugin)
-
-    def choose_kind(self) -> _Kind:
-        """Return the kind that the user selected, or else the default for the other options."""
-        if self.use_plugin is not None:
-            return _Kind.EXEC if self.use_plugin else _Kind.STATIC
-        return _Kind.EXEC_IF_SUPPORTED if self.merge and not self.ttl else _Kind.STATIC
 
 
 @app.command(
     epilog=format_examples(
         "fairlead kubeconfig --merge                      # merge into ~/.kube/config and switch to it",
-        "fairlead kubeconfig --exec --out main.kubeconfig",
+        "fairlead kubeconfig --out main.kubeconfig",
         "KUBECONFIG=main.kubeconfig kubectl get nodes",
         "fairlead kubeconfig main --read-only --merge",
         "fairlead kubeconfig --static --out emergency.kubeconfig",
-        "fairlead kubeconfig --group deployers --user ci --ttl 30d --out ci.kubeconfig",
-        "fairlead kubeconfig --tenant shop --user alice --ttl 8h --out alice.kubeconfig",
+        "fairlead kubeconfig --static --group deployers --user ci --ttl 30d --out ci.kubeconfig",
+        "fairlead kubeconfig --static --tenant shop --user alice --ttl 8h --out alice.kubeconfig",
         "kubectl config use-context fairlead-main@web-2   # switch to another control plane node",
     )
 )
@@ -128,8 +104,8 @@ def kubeconfig(
         typer.Option(
             "--exec/--static",
             show_default=False,
-            help="Use short-lived certificates from the exec plugin, or embed a long-lived certificate. Default: "
-            "--exec for --merge without --ttl, otherwise --static.",
+            help="Use short-lived certificates from the exec plugin, or embed a certificate that cannot be revoked. "
+            "Default: --exec.",
         ),
     ] = None,
     read_only: ReadOnlyOption = False,
@@ -153,7 +129,7 @@ def kubeconfig(
     It works only on this machine. A static kubeconfig can be copied and works without the controller, but it cannot be
     revoked. Only admins can get a static kubeconfig. A tenant's member gets an exec kubeconfig for that tenant.
 
-    Without options, the command offers --merge on a terminal. In a script or a pipe, it prints a static kubeconfig.
+    Without options, the command offers --merge on a terminal. In a script or a pipe, it prints an exec kubeconfig.
 
     The private key is generated on this machine. Only a certificate signing request (CSR) is sent to the controller.
 
@@ -165,18 +141,29 @@ def kubeconfig(
     request.validate()
     if _can_offer_merge(context, request, output):
         _offer_merge(context, name)
-        request = replace(request, merge=True, use_plugin=True)  # never fall back to a static kubeconfig
+        request = replace(request, merge=True)
     if own := find_own_tenant(contexts.find(get_global_options(context).context)):
-        request = request.add_member_defaults(own.name)
+        request = replace(request, access=replace(request.access, tenant=tenant or own.name))
     seconds = parse_duration(ttl) if ttl else 0
 
     async def create_with_routes(client: Client) -> tuple[Kubeconfig, str]:
-        config, description = await _create_kubeconfig(client, request.access, request.choose_kind(), seconds)
+        if use_plugin is False:
+            config, description = await _create_static_kubeconfig(client, request.access, seconds)
+        else:
+            config = await create_exec_kubeconfig(client, request.access)
+            description = "exec plugin, short-lived certificates"
         await _choose_routes(client, name, config)
         return config, description
 
-    config, description = run_with_client(context, create_with_routes)
+    try:
+        config, description = run_with_client(context, create_with_routes)
+    except FairleadError as error:
+        if error.reason == Reason.CLUSTER_NOT_FOUND and name in _LIST_VERBS:
+            error.next_step = "Run `fairlead cluster kubeconfigs` to list static kubeconfigs."
+        raise
     _deliver_kubeconfig(request, config, description, output)
+    if use_plugin is None and not (request.merge or own):
+        print_err(LOCAL_NOTE)
     if read_only:
         print_err(READ_ONLY_NOTE)
     if len(config["contexts"]) > 1:
@@ -186,20 +173,20 @@ def kubeconfig(
 def _can_offer_merge(context: typer.Context, request: _Request, output: OutputFormat) -> bool:
     """Return whether a user at a terminal requests their own kubeconfig, without choosing its kind or destination."""
     access = request.access
-    has_chosen = request.merge or request.use_plugin is not None or request.ttl or is_specified(context, "out")
+    has_chosen = request.merge or request.use_plugin is not None or is_specified(context, "out")
     is_for_others = access.user or access.groups or access.tenant
     prints_to_user = output is OutputFormat.TABLE and is_interactive() and sys.stdout.isatty()
     return prints_to_user and not (has_chosen or is_for_others) and access.cluster not in _LIST_VERBS
 
 
 def _offer_merge(context: typer.Context, cluster: str) -> None:
-    """Prompt to merge an exec kubeconfig instead of printing a static one. Raises `Invalid` if the user declines."""
+    """Prompt to merge an exec kubeconfig instead of printing it. Raises `Invalid` if the user declines."""
     question = f"Add cluster {cluster} to {get_default_path()} with revocable credentials, and switch to it?"
     if not run_prompt(lambda: typer.confirm(question, default=True, err=True), False):
         command = format_command(context)
         raise Invalid(
             "No kubeconfig was issued.",
-            f"Run `{command} --exec --out FILE` for a separate file. `{command} --static` prints a kubeconfig that "
+            f"Run `{command} --out FILE` for a separate file. `{command} --static` prints a kubeconfig that "
             "works on other machines, but cannot be revoked.",
         )
 
@@ -225,20 +212,6 @@ async def _choose_routes(client: Client, cluster: str, config: Kubeconfig) -> No
         print_err(describe_detour(own, default["server"]))
 
 
-async def _create_kubeconfig(
-    client: Client, access: AccessRequest, kind: _Kind, seconds: int
-) -> tuple[Kubeconfig, str]:
-    """Return a kubeconfig and its description. `seconds` is the lifetime of a static one, or 0 for the default."""
-    if kind is not _Kind.STATIC:
-        try:
-            return await create_exec_kubeconfig(client, access), "exec plugin, short-lived certificates"
-        except FairleadError as error:
-            if kind is _Kind.EXEC or error.code != UNKNOWN_THERE:
-                raise
-            print_err("The controller is too old for the exec plugin. Requesting a static kubeconfig instead.")
-    return await _create_static_kubeconfig(client, access, seconds)
-
-
 async def _create_static_kubeconfig(client: Client, access: AccessRequest, seconds: int) -> tuple[Kubeconfig, str]:
     """Return a static kubeconfig and its description. A user who is not an admin is pointed to the exec plugin."""
     try:
@@ -249,8 +222,6 @@ async def _create_static_kubeconfig(client: Client, access: AccessRequest, secon
                 "Only admins can get a static kubeconfig. For short-lived access, use --exec with --read-only "
                 "(operators) or --tenant (tenant admins)."
             )
-        elif error.reason == Reason.CLUSTER_NOT_FOUND and access.cluster in _LIST_VERBS:
-            error.next_step = "Run `fairlead cluster kubeconfigs` to list static kubeconfigs."
         raise
     print_err(
         "Warning: A static kubeconfig cannot be revoked, so store it like a password. To invalidate it before it "

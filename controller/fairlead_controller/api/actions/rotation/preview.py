@@ -27,7 +27,7 @@ Group = certificates_pb2.KeyDependentGroup
 _KUBECONFIGS = Group(
     kind="kubeconfigs",
     title="Static kubeconfigs that have not expired",
-    advice="These stop working. Issue replacements with `fairlead kubeconfig CLUSTER --out FILE` while the rotation is "
+    advice="These stop working. Issue replacements with `fairlead kubeconfig CLUSTER --static` while the rotation is "
     "paused, or after it.",
 )
 _SNAPSHOTS = Group(
