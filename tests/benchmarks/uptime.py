@@ -91,6 +91,7 @@ def measure() -> Iterator[Measurement]:
             (user.home / "objects.yaml").write_text(yaml.safe_dump_all(objects))
             kubectl("apply -f objects.yaml")
 
+        _open_node_ports(user)
         _deploy_sites(kubectl, apply)
         memory = _measure_idle_memory()
         yield _enable_dns_failover(user, knot)
@@ -123,6 +124,13 @@ def _serve_records() -> AbstractContextManager[Knot]:
 
 def _wait_for_records(knot: Knot) -> None:
     eventually(lambda: len(knot.query(DNS_NAME)[0]) == len(LAB.nodes), "all servers are in DNS", 600)
+
+
+def _open_node_ports(user: Workstation) -> None:
+    spec = yaml.safe_load((user.home / "cluster.yaml").read_text())
+    spec["spec"]["network"]["firewall"] = {"nodePorts": ["0.0.0.0/0"]}
+    (user.home / "cluster.yaml").write_text(yaml.safe_dump(spec))
+    user.run(APPLY)
 
 
 def _enable_dns_failover(user: Workstation, knot: Knot) -> Measurement:

@@ -99,6 +99,8 @@ def running_database() -> Iterator[Database]:
         soak = Soak(user, LAB)
         if not soak.is_prepared:
             install_previous_version(soak)
+            soak.edit_spec(network={"firewall": {"nodePorts": ["0.0.0.0/0"]}})
+            soak.user.run(APPLY)
             soak.save_model()
         try:
             create_database(soak)

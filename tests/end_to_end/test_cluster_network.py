@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from itertools import permutations
 from typing import Any
 
 import pytest
 
-from fairlead_cli.bringup.processes import try_command
 from fairlead_testing.lab.cluster import LabCluster
 from fairlead_testing.lab.kubectl import Kubectl
 from fairlead_testing.lab.node_pods import APISERVER_CONNECT_SCRIPT, NGINX_GREETING, SELECTOR, run_node_pods
@@ -85,13 +85,14 @@ def test_every_host_reaches_a_service_and_all_pods(
             assert NGINX_GREETING in fetch_on_host(installed, node, host, port), f"{host} from {node}"
 
 
-def test_node_port_is_reachable_on_every_node_from_anywhere(installed: LabCluster, service: Any) -> None:
+def test_node_port_is_reachable_only_from_the_nodes(installed: LabCluster, service: Any) -> None:
     port = service["ports"][0]["nodePort"]
 
     for address in map(installed.address, installed.nodes):
-        assert NGINX_GREETING in try_command(["bash", "-c", build_fetch_script(address, port)], timeout=60).output
         for node in installed.nodes:
             assert NGINX_GREETING in fetch_on_host(installed, node, address, port), f"{address} from {node}"
+        with pytest.raises(TimeoutError):
+            socket.create_connection((address, port), timeout=1).close()
 
 
 def test_every_pod_resolves_services_and_external_names(admin: Kubectl, pod_ips: dict[str, str]) -> None:

@@ -14,6 +14,7 @@ from fairlead_cli.install.plans import Plan
 from fairlead_cli.install.spec import explain_missing_wireguard
 from fairlead_cli.render.tables import format_table
 from fairlead_controller.offline.specs import ClusterConfig
+from fairlead_controller.offline.traffic import list_restricted_node_ports
 from fairlead_wire.protocol.overlays import WIREGUARD
 
 _SETTING = "`network.encryption: wireguard`"
@@ -33,6 +34,7 @@ def add_network_preview(plan: Plan, network: Network, topology: Topology, web_po
     ]
     ports = _list_ports(network, topology, web_port)
     warnings = [*network.remarks, *topology.firewall_warnings, *_list_encryption_warnings(servers, topology)]
+    warnings += _list_node_port_warnings(servers, topology.config)
     plan.overview = {"network": {"controller": network.controller, "nodes": nodes, "open_ports": ports}}
     plan.overview["warnings"] = warnings
     node_table = format_table(
@@ -92,6 +94,15 @@ def _list_ports(network: Network, topology: Topology, web_port: int | None) -> l
 
 def _format_servers(names: Collection[str], servers: Sequence[Server]) -> str:
     return "all" if len(names) == len(servers) > 1 else ", ".join(names)
+
+
+def _list_node_port_warnings(servers: Sequence[Server], config: ClusterConfig | None) -> Iterator[str]:
+    for server in servers:
+        if config and (ports := list_restricted_node_ports(config, server.facts.ports | server.facts.udp_ports)):
+            yield (
+                f"{server.host.name} uses ports in the NodePort range: {', '.join(map(str, ports))}. If Docker "
+                "publishes them, only the clients in `network.firewall.nodePorts` can connect."
+            )
 
 
 def _list_encryption_warnings(servers: Sequence[Server], topology: Topology) -> Iterator[str]:

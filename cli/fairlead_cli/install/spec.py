@@ -73,6 +73,7 @@ def render_spec(
         "  workers: {match: {}}   # all other servers, including those from `fairlead node add`",
         "  network:",
         "    trustedNetworks: []  # only nodes reach etcd, the kubelets and DNS, even in a shared private network",
+        "    firewall: {nodePorts: []}   # the CIDRs that may connect to NodePorts, such as 0.0.0.0/0 for everyone",
     ]
     if cidrs:
         pods, services = cidrs

@@ -67,6 +67,15 @@ def list_public_ports(
     return entries
 
 
+def list_restricted_node_ports(spec: ClusterConfig, listening: Collection[int]) -> list[int]:
+    """Return the listening ports that the node firewall closes to the public if Docker has published them."""
+    firewall = spec.network.firewall
+    if not firewall.enabled or _allows_any_client(firewall.node_ports):
+        return []
+    first, last = read_node_port_range(spec) or DEFAULT_NODE_PORTS
+    return sorted(port for port in listening if first <= port <= last)
+
+
 def _allows_any_client(networks: Collection[Cidr] | None) -> bool:
     return networks is None or any(cidr.prefixlen == 0 for cidr in networks)
 

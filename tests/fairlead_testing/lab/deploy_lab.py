@@ -90,6 +90,7 @@ def open_deploy_lab(directory):
             fleet.edit_spec(
                 tenants={TENANT: {"domains": [f"{TENANT}.site.test"]}},
                 addons={"ingress": {"acme": pebble.settings}},
+                network={"firewall": {"nodePorts": [f"{host}/32"]}},
                 dns={"zones": {"site.test": "site.zone"}},
             )
             fleet.user.run(APPLY)

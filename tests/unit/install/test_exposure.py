@@ -43,10 +43,14 @@ def test_addresses_and_open_ports_are_listed_by_role(preview):
     assert {row["ports"]: row["servers"] for row in network["open_ports"]} == {
         "TCP 80, 443": "all",
         "TCP 6443": "web-1",
-        "TCP+UDP 30000-32767": "all",
         "TCP 7070-7072": "web-1",
         "TCP 7074": "web-1",
     }
+
+
+def test_port_that_docker_may_publish_in_the_closed_range_is_named(preview):
+    warnings = preview(count=1, prefix="10.0.0", ports="22 8080 32400 32768")["warnings"]
+    assert [("32400" in text, "8080" in text or "32768" in text) for text in warnings] == [(True, False)]
 
 
 def test_preview_precedes_the_prompt(preview, capsys):

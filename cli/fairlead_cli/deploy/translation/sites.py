@@ -86,7 +86,7 @@ def _read_x_ports(service: Service, findings: Findings) -> Iterator[Site]:
             findings.refuse(
                 service.format_key("x-ports"),
                 f"{entry!r} is not HOSTNAME:PORT/https or HOSTNAME:PORT/http. For other protocols, create a "
-                "LoadBalancer Service with kubectl.",
+                "NodePort Service with kubectl, and allow its clients in the spec's `network.firewall.nodePorts`.",
             )
 
 
