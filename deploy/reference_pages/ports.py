@@ -27,7 +27,7 @@ These ports have no socket, so `ss` does not list them:
 | Port | Purpose | Required clients | Node firewall allows |
 |---|---|---|---|
 | 80, 443 | `ingress.hostPorts` | Users | Any client |
-| 30000-32767/TCP+UDP | NodePort Services | Users | Any client, unless `firewall.nodePorts` is set, as by `fairlead install` |
+| 30000-32767/TCP+UDP | NodePort Services | Users | `firewall.nodePorts`, or any client if that is omitted |
 | IP protocol 112 (VRRP) | Virtual IP | Control plane nodes | Any client |
 
 ### Metrics ports

@@ -130,7 +130,7 @@ def _open_node_ports(user: Workstation) -> None:
     spec = yaml.safe_load((user.home / "cluster.yaml").read_text())
     spec["spec"]["network"]["firewall"] = {"nodePorts": ["0.0.0.0/0"]}
     (user.home / "cluster.yaml").write_text(yaml.safe_dump(spec))
-    user.run(APPLY)
+    user.run("fairlead apply -f cluster.yaml -y --skip-check etcd-disk")
 
 
 def _enable_dns_failover(user: Workstation, knot: Knot) -> Measurement:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import json
+import math
 import os
 import re
+import shutil
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -18,12 +20,16 @@ from fairlead_agent.host.commands import run_checked
 from fairlead_agent.host.ipv6_addresses import choose_node_address, read_ipv6_addresses
 from fairlead_agent.host.libc import detect_libc
 from fairlead_agent.host.mounts import HostMounts, find_mount_at
-from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.paths import HostPaths, find_existing_directory
 from fairlead_agent.runtime.port import EngineInfo, Runtime, RuntimeFailure
+from fairlead_wire.protocol.disk_margin import MAX_COUNTED_BYTES
 from fairlead_wire.protocol.facts import Capability, Facts, parse_version
+from fairlead_wire.protocol.inspection import KUBELET_DIRECTORY
+from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 
 MIN_NFTABLES_KERNEL = (5, 13)
 """Required by kube-proxy's nftables mode (its README: "kernel 5.13 or later")."""
+DISK_POLL_SECONDS = 60.0
 CAPABILITIES = tuple(Capability)
 RESOLV_CONF = "/etc/resolv.conf"
 SYSTEMD_RESOLV_CONF = "/run/systemd/resolve/resolv.conf"
@@ -121,6 +127,20 @@ class FactsReader:
                 return
             previous = current
 
+    async def wait_for_larger_disk(self, reported: Facts, period: float = DISK_POLL_SECONDS) -> None:
+        """Wait until a disk has grown beyond the size from which the kubelet's thresholds are bounded."""
+        sizes = {
+            KUBELET_DIRECTORY: reported.kubelet_disk_gib,
+            reported.docker_root: reported.docker_disk_gib,
+            CONTAINERD_ROOT: reported.containerd_disk_gib,
+        }
+        small = [path for path, gib in sizes.items() if gib << 30 <= MAX_COUNTED_BYTES]
+        while True:
+            await asyncio.sleep(period)
+            for path in small:
+                if await asyncio.to_thread(self._measure_disk_gib, path) << 30 > MAX_COUNTED_BYTES:
+                    return
+
     def _list_ipv6_addresses(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys(str(item.address) for item in read_ipv6_addresses(self._ipv6_table)))
 
@@ -181,7 +201,17 @@ class FactsReader:
             capabilities=tuple(capability.value for capability in CAPABILITIES),
             runtimes=engine.further_runtimes,
             libc=detect_libc(self._paths, system.machine),
+            kubelet_disk_gib=self._measure_disk_gib(KUBELET_DIRECTORY),
+            docker_disk_gib=self._measure_disk_gib(engine.root),
+            containerd_disk_gib=self._measure_disk_gib(CONTAINERD_ROOT),
         )
+
+    def _measure_disk_gib(self, path: str) -> int:
+        """Return the size of the file system that contains, or would contain, a host directory. 0 means unknown."""
+        try:
+            return math.ceil(shutil.disk_usage(find_existing_directory(self._paths, path)).total / 2**30)
+        except OSError:
+            return 0
 
     def read_resolvers(self) -> tuple[str, ...]:
         """Return the DNS servers that the host uses."""

@@ -99,3 +99,12 @@ def _is_link(path: str) -> bool:
         return stat.S_ISLNK(os.lstat(path).st_mode)
     except OSError:
         return False
+
+
+def find_existing_directory(paths: HostPaths, path: str) -> Path:
+    """Return the agent's path for a host directory, or for its nearest ancestor that exists."""
+    directory = paths.resolve(path)
+    root = Path(paths.root or "/")
+    while not directory.is_dir() and directory != root:
+        directory = directory.parent
+    return directory

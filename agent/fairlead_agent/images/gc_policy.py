@@ -16,7 +16,7 @@ DISK_PRESSURE_RETENTION_SECONDS = 3600.0
 DISK_PRESSURE_THRESHOLD = 0.85
 """The disk usage at which the kubelet starts to remove images (imageGCHighThresholdPercent).
 
-The agent frees space first.
+The agent frees space first. Like the kubelet's threshold, it counts at most `MAX_COUNTED_BYTES` of the disk.
 """
 
 LastUsed = Mapping[str, float]

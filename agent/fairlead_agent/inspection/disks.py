@@ -9,8 +9,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from secrets import token_hex
 
-from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.paths import HostPaths, find_existing_directory
 from fairlead_wire.protocol.cni import CNI_PLUGINS
+from fairlead_wire.protocol.disk_margin import bound_disk_bytes
 from fairlead_wire.protocol.inspection import CONTAINERD_DIRECTORY, Disk, SyncLatency
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_HOME
 
@@ -32,9 +33,12 @@ def measure_disk(paths: HostPaths, path: str) -> Disk:
 
 
 def measure_used_fraction(paths: HostPaths, path: str) -> float:
-    """Return the fraction of a file system that is not available for writing, from 0 to 1. Raises OSError."""
+    """Return the fraction of a file system that is not available for writing, from 0 to 1. Raises OSError.
+
+    A large disk counts as one of the bounded size with the same free space.
+    """
     usage = measure_disk(paths, path)
-    return 1 - usage.free_bytes / usage.total_bytes if usage.total_bytes else 0.0
+    return max(1 - usage.free_bytes / bound_disk_bytes(usage.total_bytes), 0.0) if usage.total_bytes else 0.0
 
 
 def has_separate_image_disk(paths: HostPaths, docker_root: str, uses_containerd: bool = False) -> bool:
@@ -54,15 +58,6 @@ def find_noexec_directories(paths: HostPaths) -> tuple[str, ...]:
         for path in (CONTAINERD_HOME, CNI_PLUGINS)
         if os.statvfs(find_existing_directory(paths, path)).f_flag & os.ST_NOEXEC
     )
-
-
-def find_existing_directory(paths: HostPaths, path: str) -> Path:
-    """Return the agent's path for a host directory, or for its nearest ancestor that exists."""
-    directory = paths.resolve(path)
-    root = Path(paths.root or "/")
-    while not directory.is_dir() and directory != root:
-        directory = directory.parent
-    return directory
 
 
 def measure_sync_latency(directory: Path, seconds: float, samples: int = SAMPLES) -> SyncLatency:

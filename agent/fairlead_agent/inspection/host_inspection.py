@@ -17,7 +17,7 @@ from typing import TypeVar
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.host.facts import can_resolve
 from fairlead_agent.host.mounts import HostMounts, MountPoint
-from fairlead_agent.host.paths import HostPaths, is_within
+from fairlead_agent.host.paths import HostPaths, find_existing_directory, is_within
 from fairlead_agent.inspection import boot, disks, leftovers
 from fairlead_agent.inspection.arp_probe import find_address_holders
 from fairlead_agent.inspection.kubelet_directories import KubeletLayerScanner, find_layers
@@ -314,7 +314,7 @@ class HostInspection:
 
     def _measure_etcd_latency(self) -> SyncLatency:
         """Measure the sync latency of the disk that etcd would use."""
-        return disks.measure_sync_latency(disks.find_existing_directory(self.paths, ETCD_DIRECTORY), SYNC_SECONDS)
+        return disks.measure_sync_latency(find_existing_directory(self.paths, ETCD_DIRECTORY), SYNC_SECONDS)
 
 
 def find_missing_programs(paths: HostPaths, mounts: Iterable[MountPoint]) -> tuple[str, ...]:

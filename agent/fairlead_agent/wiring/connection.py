@@ -88,5 +88,9 @@ async def _collect_hello_info(shared: SharedParts) -> HelloInfo:
 async def _wait_for_new_facts(shared: SharedParts, reported: Facts) -> Facts:
     """Wait until the host differs from the reported facts, and return the current ones."""
     host = shared.host
-    await wait_for_first(host.reader.wait_for_network_change(reported), host.rebooter.wait_for_change(reported))
+    await wait_for_first(
+        host.reader.wait_for_network_change(reported),
+        host.reader.wait_for_larger_disk(reported),
+        host.rebooter.wait_for_change(reported),
+    )
     return await shared.read_facts()

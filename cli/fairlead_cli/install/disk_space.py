@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from functools import partial
 
+from fairlead.api.v1 import clusters_pb2
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.estimate import IMAGE_MEGABYTES
+from fairlead_cli.connection.client import Client
 from fairlead_cli.connection.lookup import get_config, list_nodes
 from fairlead_cli.images.upload import list_fleet_images
 from fairlead_cli.install.access import FleetAccess
@@ -89,5 +91,11 @@ def _read_reserve_bytes(server: Server, access: FleetAccess, total_bytes: int) -
     for node in access.run(list_nodes):
         if node.id == server.facts.node_id and node.cluster:
             config = access.run(partial(get_config, name=get_short_name(node.cluster)))
-            return compute_reserve_bytes(config, node.pool, total_bytes)
+            is_bounded = access.run(partial(_has_bounded_reserve, cluster=node.cluster))
+            return compute_reserve_bytes(config, node.pool, total_bytes, is_bounded)
     return 0
+
+
+async def _has_bounded_reserve(client: Client, cluster: str) -> bool:
+    request = clusters_pb2.GetClusterRequest(name=f"clusters/{get_short_name(cluster)}")
+    return (await client.call(client.clusters.GetCluster, request)).has_bounded_disk_reserve

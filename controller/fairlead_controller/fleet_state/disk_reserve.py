@@ -6,13 +6,14 @@ from dataclasses import dataclass
 
 from fairlead.agent.v1 import volumes_pb2
 from fairlead_controller.fleet_state.copy_holders import find_own_node
-from fairlead_controller.model.cluster_state import ClusterState
-from fairlead_controller.model.node import Node
+from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.model.pools import find_pool_name
 from fairlead_controller.plan.desired.eviction import (
     EvictionThresholds,
     compute_threshold_bytes,
     find_eviction_thresholds,
+    has_bounded_reserve,
 )
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.protocol.disk_margin import MIN_MARGIN_BYTES, compute_margin_bytes
@@ -31,7 +32,8 @@ class DiskReserve:
         """Return the free space below which the kubelet evicts pods. Most servers have one disk for both signals."""
         if self.thresholds is None:
             return 0
-        signals = (self.thresholds.nodefs, self.thresholds.imagefs)
+        thresholds = self.thresholds.fit_disk(total_bytes)
+        signals = (thresholds.nodefs, thresholds.imagefs)
         return max(compute_threshold_bytes(threshold, total_bytes) for threshold in signals)
 
     def compute_bytes(self, total_bytes: int) -> int:
@@ -53,19 +55,25 @@ def read_node_reserve(repositories: Repositories, node: Node) -> DiskReserve:
     cluster = repositories.clusters.get(claim.cluster) if claim else None
     if claim is None or cluster is None:
         return DiskReserve()
+    return DiskReserve(find_node_thresholds(cluster, node, claim.role))
+
+
+def find_node_thresholds(cluster: Cluster, node: Node, role: NodeRole) -> EvictionThresholds:
+    """Return the eviction thresholds of a cluster's node."""
     config = cluster.spec.spec
-    return DiskReserve(find_eviction_thresholds(config, find_pool_name(config, node, claim.role)))
+    is_bounded = has_bounded_reserve(cluster.edition, node.facts)
+    return find_eviction_thresholds(config, find_pool_name(config, node, role), is_bounded)
 
 
 def list_eviction_thresholds(state: ClusterState, node: Node) -> list[volumes_pb2.EvictionThreshold]:
     """Return the thresholds of a cluster's node for its agent, which knows the disks and adds the margin."""
-    config = state.cluster.spec.spec
     role = next(claim.role for claim in state.fleet.claims if claim.node_id == node.id)
-    thresholds = find_eviction_thresholds(config, find_pool_name(config, node, role))
+    facts = node.facts
+    thresholds = find_node_thresholds(state.cluster, node, role)
     return [
-        _build_threshold(KUBELET_DIRECTORY, thresholds.nodefs),
-        _build_threshold(node.facts.docker_root, thresholds.imagefs),
-        _build_threshold(CONTAINERD_DIRECTORY, thresholds.imagefs),
+        _build_threshold(KUBELET_DIRECTORY, thresholds.fit_disk(facts.kubelet_disk_gib << 30).nodefs),
+        _build_threshold(facts.docker_root, thresholds.fit_disk(facts.docker_disk_gib << 30).imagefs),
+        _build_threshold(CONTAINERD_DIRECTORY, thresholds.fit_disk(facts.containerd_disk_gib << 30).imagefs),
     ]
 
 

@@ -174,7 +174,8 @@ class BlobStore:
             raise Refused(
                 f"Cannot store the image: the disk that contains {self._layout.root} must keep "
                 f"{format_size(reserved_bytes)} free, so that the kubelet evicts no pods.",
-                "Free disk space, for example with `fairlead images prune` or `fairlead images rm`, and try again.",
+                "Free disk space, for example with `fairlead images prune` or `fairlead images rm`, or lower "
+                "`spec.components.kubelet.config.evictionHard`.",
             )
 
     def _create_incoming(self, size: int) -> _IncomingBlob:

@@ -65,7 +65,7 @@ class Edition(IntEnum):
     """The ingress can keep visitors waiting while a release replaces a site's only pod.
 
     Traefik closes idle connections before applications do. A tenant's NetworkPolicies let a Compose project's
-    `networks` isolate its services.
+    `networks` isolate its services. The kubelet's default disk thresholds have an upper bound.
     """
 
 
@@ -129,6 +129,10 @@ EDITION_CHANGES: Mapping[Edition, Mapping[str, str]] = {
     Edition.VERSION_0_6: {
         "api-proxy": "moves its connections away from an overloaded API server, which could otherwise make healthy "
         "nodes NotReady",
+    },
+    Edition.VERSION_0_7: {
+        "kubelet": "on a disk of over 100 GiB, evicts pods below 15 GiB of free space instead of 15%, and deletes "
+        "unused images correspondingly later",
     },
 }
 """Descriptions for the plan of what each edition changes and why, by edition and component."""

@@ -126,6 +126,9 @@ class Facts:
     reboot_refusal: str = ""
     ipv6_address: str = ""
     ipv6_addresses: tuple[str, ...] = ()
+    kubelet_disk_gib: int = 0
+    docker_disk_gib: int = 0
+    containerd_disk_gib: int = 0
 
 
 def parse_version(version: str) -> tuple[int, ...]:

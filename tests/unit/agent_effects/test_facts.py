@@ -6,6 +6,7 @@ import asyncio
 import socket
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -77,6 +78,16 @@ async def test_facts_cover_host_and_engine(root: Path) -> None:
     assert facts.memory_bytes > 2**28
     assert facts.cgroup_version in (1, 2)
     assert facts.resolv_conf == "/etc/resolv.conf"
+
+
+async def test_enlarged_disk_is_reported(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    usage = SimpleNamespace(total=(80 << 30) - 1)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: usage)
+    reader = FactsReader(controller="192.0.2.9", agent_version="0.1.0", address="10.0.0.7", paths=HostPaths(str(root)))
+    facts = await reader.read(FakeRuntime())
+    assert (facts.kubelet_disk_gib, facts.docker_disk_gib, facts.containerd_disk_gib) == (80, 80, 80)
+    usage.total = 500 << 30
+    await asyncio.wait_for(reader.wait_for_larger_disk(facts, 0), 20)
 
 
 class FailingRuntime(FakeRuntime):

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from fairlead_agent.host.ledger import Ledger
-from fairlead_agent.host.paths import HostPaths
+from fairlead_agent.host.paths import HostPaths, find_existing_directory
 from fairlead_agent.inspection.disks import (
-    find_existing_directory,
     has_separate_image_disk,
     measure_disk,
     measure_sync_latency,
+    measure_used_fraction,
     summarize_latency,
 )
 from fairlead_agent.inspection.leftovers import find_foreign_files, has_etcd_data, list_managed_files
@@ -174,6 +174,12 @@ def test_disk_latency_measurement_is_bounded_and_leaves_no_files(tmp_path: Path)
     assert 0 < latency.median_us <= latency.p99_us < 5_000_000
     assert list(tmp_path.iterdir()) == []
     assert measure_sync_latency(tmp_path, 0.0) == SyncLatency()
+
+
+@pytest.mark.parametrize(("total", "free", "used"), [(50, 5, 0.9), (2048, 40, 0.6), (2048, 10, 0.9), (2048, 999, 0)])
+def test_large_disk_is_as_full_as_a_bounded_one(monkeypatch, total: int, free: int, used: float) -> None:
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((2**30, 2**30, total, free, free, 9, 9, 9, 0, 255)))
+    assert measure_used_fraction(HostPaths(), "/") == pytest.approx(used)
 
 
 def test_missing_path_uses_file_system_of_nearest_ancestor(tmp_path: Path) -> None:

@@ -119,7 +119,7 @@ def run_readers(choose):
         "kubeconfig": asyncio.run(list_other_addresses(client, "main", [])),
         "install": (identity, list_spec_images(config)),
         "install --acme": parse_spec_text(enable_https(source.spec_yaml, "ops@example.co.uk")),
-        "install --upgrade": compute_reserve_bytes(config, "", 1000 << 30),
+        "install --upgrade": compute_reserve_bytes(config, "", 1000 << 30, True),
         "node add": list_open_ports(Topology("192.0.2.1", config), is_control_plane=True),
         "controller restore": list_repair_steps(clusters_pb2.Cluster(name="clusters/main"), config, NODES),
         "uninstall": list_volume_directories(config),

@@ -81,9 +81,10 @@ def test_batches_count_a_shared_base_once() -> None:
     assert sorted(map(len, split_into_batches(images))) == [1, 2]
 
 
-async def test_upload_stops_above_the_eviction_threshold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    reserve, total = DiskReserve(DEFAULT_THRESHOLDS), 40 << 30
-    usage = shutil.disk_usage(tmp_path)._replace(total=total, free=reserve.compute_bytes(total) + 50_000)
+@pytest.mark.parametrize(("total_gib", "reserve_gib"), [(50, 8.5), (2048, 17)])
+async def test_upload_stops_above_the_eviction_threshold(tmp_path: Path, monkeypatch, total_gib, reserve_gib) -> None:
+    reserve = DiskReserve(DEFAULT_THRESHOLDS)
+    usage = shutil.disk_usage(tmp_path)._replace(total=total_gib << 30, free=int(reserve_gib * 2**30) + 50_000)
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
 
     async def read_reserve() -> DiskReserve:

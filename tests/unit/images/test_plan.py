@@ -46,13 +46,14 @@ def test_upstream_build_compiles_only_what_upstream_does_not_release(release: st
         "network-policies",
         "registry",
         "restic",
+        "traefik",
     }
     [kubelet] = UPSTREAM.list_downloads(RECIPES.resolve_for_release("kubelet", release))
     assert kubelet.url == f"https://dl.k8s.io/release/{release}/kubernetes-node-linux-arm64.tar.gz"
 
 
 def test_default_lab_compiles_only_what_upstream_does_not_release() -> None:
-    assert list_compiled_lab_programs() == {"cri-dockerd", "ingress-gate", "network-policies", "registry"}
+    assert list_compiled_lab_programs() == {"cri-dockerd", "ingress-gate", "network-policies", "registry", "traefik"}
 
 
 def test_downloaded_cni_plugins_have_the_compiled_version() -> None:

@@ -236,9 +236,9 @@ def test_pull_limit_is_reported_with_a_login_that_works_without_docker(host, hub
 def test_limit_must_cover_every_image_of_the_registry(curl_host, hub):
     limits = {"RateLimit-Remaining": "1;w=21600"}
     hub.intercept = lambda _: (200, limits, b"")
-    assert "docker login" in find_problem(curl_host, BUSYBOX | {"busybox"})
+    assert "docker login" in find_problem(curl_host, BUSYBOX | {"local-path-provisioner"})
     limits["RateLimit-Remaining"] = "9;w=21600"
-    assert find_problem(curl_host, BUSYBOX | {"busybox"}) == ""
+    assert find_problem(curl_host, BUSYBOX | {"local-path-provisioner"}) == ""
 
 
 @pytest.mark.parametrize(("remaining", "passes"), [("0;w=1", True), ("0", True), ("0;w=3600", False)])

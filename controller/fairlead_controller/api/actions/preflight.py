@@ -33,6 +33,7 @@ from fairlead_controller.plan.desired.addons.registry import ADDONS
 from fairlead_controller.plan.desired.components.kubelet_legacy import is_legacy_task
 from fairlead_controller.plan.desired.eviction import (
     find_eviction_thresholds,
+    has_bounded_reserve,
 )
 from fairlead_controller.plan.operations.conversion import needs_conversion, preview_conversion
 from fairlead_controller.plan.placement import nodes
@@ -336,7 +337,7 @@ async def _check_target(
         pool = find_pool_name(spec, node, target.role)
         case = replace(
             case,
-            eviction=find_eviction_thresholds(spec, pool),
+            eviction=find_eviction_thresholds(spec, pool, has_bounded_reserve(cluster.edition, node.facts)),
             runs_pods_in_docker=not request.uses_containerd,
             dns=spec.dns,
             files=cluster.files,

@@ -51,6 +51,7 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.model.impact import Impact
 from fairlead_controller.model.preflight import Finding
 from fairlead_controller.plan.desired import assignments
+from fairlead_controller.plan.desired.eviction import BOUNDED_EDITION
 from fairlead_controller.plan.desired.spec_images import list_revision_images
 from fairlead_controller.plan.impact.data_loss import list_data_deletions
 from fairlead_controller.plan.impact.images import list_image_changes
@@ -149,6 +150,7 @@ class ClusterService(clusters_pb2_grpc.ClusterServiceServicer):
         return clusters_pb2.GetClusterResponse(
             cluster=await self._build_cluster_message(cluster),
             effective_spec_json=cluster.spec.model_dump_json(by_alias=True),
+            has_bounded_disk_reserve=cluster.edition >= BOUNDED_EDITION,
         )
 
     async def GetHookLogs(

@@ -30,6 +30,7 @@ from fairlead_controller.plan.desired.eviction import (
     DEFAULT_THRESHOLDS,
     EvictionThresholds,
     find_eviction_thresholds,
+    has_bounded_reserve,
 )
 from fairlead_controller.plan.memo import Memo
 from fairlead_controller.plan.status.checks import run_checks
@@ -185,15 +186,17 @@ class FleetStatusCollector:
         clusters_by_name = {cluster.name: cluster for cluster in clusters}
 
         @cache
-        def find_thresholds(cluster_name: str, pool: str) -> EvictionThresholds:
-            cluster = clusters_by_name.get(cluster_name)
-            return find_eviction_thresholds(cluster.spec.spec, pool) if cluster else DEFAULT_THRESHOLDS
+        def find_thresholds(cluster_name: str, pool: str, is_bounded: bool) -> EvictionThresholds:
+            return find_eviction_thresholds(clusters_by_name[cluster_name].spec.spec, pool, is_bounded)
 
         def get_node_inputs(node: Node) -> tuple[object, ...]:
             """Return the arguments of `_build_node_status` for a node, which are also its cache key."""
             claim = fleet.claims.get(node.id)
             is_cordoned = claim is not None and node.name in cordoned.get(claim.cluster, ())
             pool = find_claimed_pool(node, claim, clusters_by_name)
+            thresholds = DEFAULT_THRESHOLDS
+            if claim and (cluster := clusters_by_name.get(claim.cluster)):
+                thresholds = find_thresholds(cluster.name, pool, has_bounded_reserve(cluster.edition, node.facts))
             return (
                 node,
                 claim,
@@ -202,7 +205,7 @@ class FleetStatusCollector:
                 health.get(node.id),
                 is_cordoned,
                 pool,
-                find_thresholds(claim.cluster if claim else "", pool),
+                thresholds,
                 volumes.get(node.name, ()),
             )
 

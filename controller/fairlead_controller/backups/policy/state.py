@@ -18,7 +18,7 @@ from fairlead_controller.model.cluster_state import Cluster, ClusterPhase
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.pools import DEFAULT_POOL
 from fairlead_controller.model.spec_sections.backups import BackupSettings
-from fairlead_controller.plan.desired.eviction import find_eviction_thresholds
+from fairlead_controller.plan.desired.eviction import find_eviction_thresholds, has_bounded_reserve
 from fairlead_controller.plan.operations.restore.progress import is_running
 from fairlead_wire.protocol.facts import Capability, parse_version
 from fairlead_wire.protocol.usage import CONTAINERD, DOCKER, ETCD, KUBELET, Disk
@@ -177,7 +177,8 @@ class BackupState:
         image_disk_sizes = {disk.total_bytes for disk in disks if disk.purpose in (DOCKER, CONTAINERD, KUBELET)}
         if self.cluster is None or etcd_disk is None or etcd_disk.total_bytes not in image_disk_sizes:
             return etcd_disk, DiskReserve()
-        return etcd_disk, DiskReserve(find_eviction_thresholds(self.cluster.spec.spec, DEFAULT_POOL))
+        is_bounded = node_id in self.nodes and has_bounded_reserve(self.cluster.edition, self.nodes[node_id].facts)
+        return etcd_disk, DiskReserve(find_eviction_thresholds(self.cluster.spec.spec, DEFAULT_POOL, is_bounded))
 
     def is_from_later_minor(self, record: SnapshotRecord) -> bool:
         """Return whether a snapshot is too new for the cluster's etcd and API server, as after a rollback."""

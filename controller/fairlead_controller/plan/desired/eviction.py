@@ -1,17 +1,27 @@
-"""Finds the free disk space below which a node's kubelet evicts pods."""
+"""Finds the free disk space below which a node's kubelet evicts pods.
+
+Kubernetes' default thresholds are percentages, which would reserve hundreds of GiB on a large disk. Fairlead applies
+them to at most `MAX_COUNTED_BYTES`. The kubelet has no such setting, so it gets sizes that depend on its node's disks.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal
+from typing import Any
 
 from fairlead_controller.model.cluster_spec import ClusterConfig
+from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
 from fairlead_controller.plan.desired.rendering import split_flag_list
 from fairlead_wire.kubernetes.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN, parse_quantity
+from fairlead_wire.protocol.disk_margin import MAX_COUNTED_BYTES
+from fairlead_wire.protocol.facts import Facts
 
+BOUNDED_EDITION = Edition.VERSION_0_7
+_BOUNDED_NAMES = frozenset({"nodefs", "imagefs"})
 _THRESHOLD = re.compile(f"{QUANTITY_PATTERN}|{PERCENTAGE_PATTERN}")
 _DISABLED = "100%"  # the kubelet ignores this threshold, like 0%
 _SIGNALS = {
@@ -24,7 +34,10 @@ _SIGNALS = {
 
 @dataclass(frozen=True)
 class EvictionThresholds:
-    """The kubelet's hard and soft thresholds for its disks, such as "10%" or "1Gi", with Kubernetes' defaults."""
+    """The kubelet's hard and soft thresholds for its disks, such as "10%" or "1Gi", with Kubernetes' defaults.
+
+    `bounded` names the default percentages that have an upper bound. Read those through `fit_disk`.
+    """
 
     nodefs: str = "10%"
     imagefs: str = "15%"
@@ -34,25 +47,42 @@ class EvictionThresholds:
     soft_imagefs: str = "0"
     soft_nodefs_inodes: str = "0"
     soft_imagefs_inodes: str = "0"
+    bounded: frozenset[str] = frozenset()
+
+    def fit_disk(self, total_bytes: int) -> EvictionThresholds:
+        """Return the thresholds for a disk of this size."""
+        if total_bytes <= MAX_COUNTED_BYTES:
+            return self
+        sizes = {name: compute_threshold_bytes(getattr(self, name), MAX_COUNTED_BYTES) for name in self.bounded}
+        values: dict[str, Any] = {name: f"{size >> 30}Gi" for name, size in sizes.items()}
+        return replace(self, bounded=frozenset(), **values)
 
 
-DEFAULT_THRESHOLDS = EvictionThresholds()
+DEFAULT_THRESHOLDS = EvictionThresholds(bounded=_BOUNDED_NAMES)
 
 
-def find_eviction_thresholds(config: ClusterConfig, pool_name: str) -> EvictionThresholds:
+def has_bounded_reserve(edition: Edition, facts: Facts) -> bool:
+    """Return whether a node's kubelet has bounded default thresholds. Older agents do not report their disks' sizes."""
+    return edition >= BOUNDED_EDITION and facts.kubelet_disk_gib > 0
+
+
+def find_eviction_thresholds(config: ClusterConfig, pool_name: str, is_bounded: bool) -> EvictionThresholds:
     """Return the eviction thresholds of a pool's nodes. A flag of the kubelet replaces its whole configured map."""
     options = merge_kubelet_options(config, pool_name)
     hard_flag = _parse_flag(options.args.get("eviction-hard", ""))
     hard = hard_flag or options.config.get("evictionHard")
     soft = _parse_flag(options.args.get("eviction-soft", "")) or options.config.get("evictionSoft")
+    merges_defaults = not hard_flag and options.config.get("mergeDefaultEvictionSettings") is not False
     values: dict[str, str] = {}
     if isinstance(hard, Mapping):
-        omitted = "0" if hard_flag or options.config.get("mergeDefaultEvictionSettings") is False else None
+        omitted = None if merges_defaults else "0"
         values |= {name: str(hard.get(signal, omitted)) for name, signal in _SIGNALS.items()}
     if isinstance(soft, Mapping):
         values |= {f"soft_{name}": str(soft.get(signal)) for name, signal in _SIGNALS.items()}
     # Revisions from older versions of Fairlead were stored without validating these values.
-    return EvictionThresholds(**{name: value for name, value in values.items() if _THRESHOLD.fullmatch(value)})
+    values = {name: value for name, value in values.items() if _THRESHOLD.fullmatch(value)}
+    bounded = _BOUNDED_NAMES.difference(values) if is_bounded and merges_defaults else frozenset()
+    return EvictionThresholds(**values, bounded=bounded)
 
 
 def _parse_flag(value: str) -> dict[str, str]:

@@ -10,7 +10,7 @@ from fairlead_controller.model.volume_usage import UsageState, VolumeUsage
 from fairlead_controller.plan.desired.eviction import compute_threshold_bytes
 from fairlead_controller.plan.status.facts import NodeFacts
 from fairlead_wire.display.sizes import format_size
-from fairlead_wire.protocol.disk_margin import EVICTION_MARGIN_PERCENT
+from fairlead_wire.protocol.disk_margin import EVICTION_MARGIN_PERCENT, bound_disk_bytes
 from fairlead_wire.protocol.inspection import KUBELET_DIRECTORY
 from fairlead_wire.protocol.pod_runtimes import CONTAINERD_ROOT
 from fairlead_wire.protocol.usage import CONTAINERD, DOCKER, ETCD, KUBELET, SHARED, VOLUME_PURPOSES, Disk, group_disks
@@ -54,11 +54,11 @@ class _FileSystem:
 
 @dataclass(frozen=True)
 class _Shortage:
-    """A file system with less than `percent` of its space or inodes free. `threshold` is "" if no pod is evicted."""
+    """A file system with less space or inodes free than `limit`, such as "17%". `threshold` is "" without evictions."""
 
     filesystem: _FileSystem
     is_inodes: bool
-    percent: int
+    limit: str
     threshold: str
 
 
@@ -99,15 +99,15 @@ def check_volume_sizes(facts: NodeFacts) -> Iterator[Concern]:
 
 
 def is_low_on_space(free: int, total: int, percent: int) -> bool:
-    """Return whether less than `percent` of a disk is free."""
-    return free * 100 < total * percent
+    """Return whether less than `percent` of a disk's bounded size is free."""
+    return free * 100 < bound_disk_bytes(total) * percent
 
 
 def _list_filesystems(facts: NodeFacts) -> Iterator[_FileSystem]:
     disks = facts.usage.disks if facts.usage else ()
     image_purpose = CONTAINERD if any(disk.purpose == CONTAINERD for disk in disks) else DOCKER
-    eviction = facts.eviction
     for group in group_disks(disks):
+        eviction = facts.eviction.fit_disk(group[0].total_bytes)
         purposes = [disk.purpose for disk in group]
         space: list[str] = []
         inodes: list[str] = []
@@ -128,15 +128,17 @@ def _find_shortage(filesystem: _FileSystem, is_inodes: bool) -> _Shortage | None
         return None
     thresholds = filesystem.inode_thresholds if is_inodes else filesystem.space_thresholds
     amount, threshold = max(((compute_threshold_bytes(item, total), item) for item in thresholds), default=(0, ""))
+    counted = total if is_inodes else bound_disk_bytes(total)
     percent = LOW_PERCENT
     if thresholds:
         margin = VOLUME_MARGIN_PERCENT if _has_mostly_volumes(filesystem, is_inodes) else EVICTION_MARGIN_PERCENT
-        percent = min(round(100 * amount / total) + margin, 100)
+        percent = min(round(100 * amount / counted) + margin, 100 * total // counted)
     if ETCD in filesystem.purposes:
         percent = max(percent, LOW_PERCENT)
-    if not is_low_on_space(free, total, percent):
+    if free * 100 >= counted * percent:
         return None
-    return _Shortage(filesystem, is_inodes, percent, threshold if amount else "")
+    limit = f"{percent}%" if counted == total else f"{_format_bytes(counted * percent // 100)} of"
+    return _Shortage(filesystem, is_inodes, limit, threshold if amount else "")
 
 
 def _describe_shortage(shortage: _Shortage, node: str) -> str:
@@ -144,7 +146,7 @@ def _describe_shortage(shortage: _Shortage, node: str) -> str:
     *others, last = dict.fromkeys(_DISK_NAMES.get(purpose, purpose) for purpose in shortage.filesystem.purposes)
     names = f"{', '.join(others)} and {last}" if others else last
     resource = "inodes" if shortage.is_inodes else "space"
-    reason = f"The disk for {names} on {node} has less than {shortage.percent}% free {resource}."
+    reason = f"The disk for {names} on {node} has less than {shortage.limit} free {resource}."
     return f"{reason} Below {shortage.threshold}, the kubelet evicts pods." if shortage.threshold else reason
 
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from fairlead.agent.v1 import endpoints_pb2 as fairlead_dot_agent_dot_v1_dot_endpoints__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/agent/v1/enrollment.proto\x12\x11\x66\x61irlead.agent.v1\x1a!fairlead/agent/v1/endpoints.proto\"\x8b\x06\n\x05\x46\x61\x63ts\x12\x10\n\x08hostname\x18\x01 \x01(\t\x12\x12\n\nmachine_id\x18\x02 \x01(\t\x12\n\n\x02os\x18\x03 \x01(\t\x12\x0e\n\x06kernel\x18\x04 \x01(\t\x12\x14\n\x0c\x61rchitecture\x18\x05 \x01(\t\x12\x0c\n\x04\x63pus\x18\x06 \x01(\x05\x12\x14\n\x0cmemory_bytes\x18\x07 \x01(\x03\x12\x16\n\x0e\x64ocker_version\x18\x08 \x01(\t\x12\x12\n\ndocker_api\x18\t \x01(\t\x12\x13\n\x0b\x64ocker_root\x18\n \x01(\t\x12\x15\n\rcgroup_driver\x18\x0b \x01(\t\x12\x16\n\x0e\x63group_version\x18\x0c \x01(\x05\x12\x14\n\x0clive_restore\x18\r \x01(\x08\x12\x0f\n\x07\x61\x64\x64ress\x18\x0e \x01(\t\x12\x15\n\ragent_version\x18\x0f \x01(\t\x12\x13\n\x0bresolv_conf\x18\x10 \x01(\t\x12\x1a\n\x12\x63onntrack_writable\x18\x11 \x01(\x08\x12\x10\n\x08nftables\x18\x12 \x01(\x08\x12\x16\n\x0e\x61sks_questions\x18\x13 \x01(\x08\x12\x0b\n\x03mtu\x18\x14 \x01(\x05\x12\x11\n\tresolvers\x18\x19 \x03(\t\x12\x16\n\x0esearch_domains\x18\x1a \x03(\t\x12\x11\n\taddresses\x18\x1b \x03(\t\x12\x15\n\raddress_given\x18\x1c \x01(\x08\x12\x15\n\rkeeps_members\x18\x1d \x01(\x08\x12\x1a\n\x12gives_capabilities\x18\x1e \x01(\x08\x12\x14\n\x0c\x64rains_nodes\x18\x1f \x01(\x08\x12\x14\n\x0ckeeps_addons\x18  \x01(\x08\x12\x10\n\x08runtimes\x18! \x03(\t\x12\x0c\n\x04libc\x18\" \x01(\t\x12\x16\n\x0estub_resolvers\x18# \x03(\t\x12\x14\n\x0c\x63\x61pabilities\x18$ \x03(\t\x12\x0f\n\x07\x62oot_id\x18% \x01(\t\x12\x17\n\x0freboot_required\x18& \x01(\x08\x12\x16\n\x0ereboot_refusal\x18\' \x01(\t\x12\x14\n\x0cipv6_address\x18( \x01(\t\x12\x16\n\x0eipv6_addresses\x18) \x03(\t\"[\n\rEnrollRequest\x12\x14\n\x0ctoken_secret\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\'\n\x05\x66\x61\x63ts\x18\x03 \x01(\x0b\x32\x18.fairlead.agent.v1.Facts\"\xa0\x01\n\x0e\x45nrollResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x19\n\x11\x63\x65rtificate_chain\x18\x02 \x01(\t\x12\x10\n\x08\x66leet_id\x18\x03 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x04 \x01(\t\x12\x38\n\tendpoints\x18\x05 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\"F\n\x13RenewExpiredRequest\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\r\n\x05proof\x18\x03 \x01(\x0c\"1\n\x14RenewExpiredResponse\x12\x19\n\x11\x63\x65rtificate_chain\x18\x01 \x01(\t\"\x14\n\x12GetTakeoverRequest\"@\n\x13GetTakeoverResponse\x12\x12\n\ngeneration\x18\x01 \x01(\x03\x12\x15\n\rtakeover_host\x18\x02 \x01(\t2\xa1\x02\n\x11\x45nrollmentService\x12M\n\x06\x45nroll\x12 .fairlead.agent.v1.EnrollRequest\x1a!.fairlead.agent.v1.EnrollResponse\x12_\n\x0cRenewExpired\x12&.fairlead.agent.v1.RenewExpiredRequest\x1a\'.fairlead.agent.v1.RenewExpiredResponse\x12\\\n\x0bGetTakeover\x12%.fairlead.agent.v1.GetTakeoverRequest\x1a&.fairlead.agent.v1.GetTakeoverResponseB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"fairlead/agent/v1/enrollment.proto\x12\x11\x66\x61irlead.agent.v1\x1a!fairlead/agent/v1/endpoints.proto\"\xdb\x06\n\x05\x46\x61\x63ts\x12\x10\n\x08hostname\x18\x01 \x01(\t\x12\x12\n\nmachine_id\x18\x02 \x01(\t\x12\n\n\x02os\x18\x03 \x01(\t\x12\x0e\n\x06kernel\x18\x04 \x01(\t\x12\x14\n\x0c\x61rchitecture\x18\x05 \x01(\t\x12\x0c\n\x04\x63pus\x18\x06 \x01(\x05\x12\x14\n\x0cmemory_bytes\x18\x07 \x01(\x03\x12\x16\n\x0e\x64ocker_version\x18\x08 \x01(\t\x12\x12\n\ndocker_api\x18\t \x01(\t\x12\x13\n\x0b\x64ocker_root\x18\n \x01(\t\x12\x15\n\rcgroup_driver\x18\x0b \x01(\t\x12\x16\n\x0e\x63group_version\x18\x0c \x01(\x05\x12\x14\n\x0clive_restore\x18\r \x01(\x08\x12\x0f\n\x07\x61\x64\x64ress\x18\x0e \x01(\t\x12\x15\n\ragent_version\x18\x0f \x01(\t\x12\x13\n\x0bresolv_conf\x18\x10 \x01(\t\x12\x1a\n\x12\x63onntrack_writable\x18\x11 \x01(\x08\x12\x10\n\x08nftables\x18\x12 \x01(\x08\x12\x16\n\x0e\x61sks_questions\x18\x13 \x01(\x08\x12\x0b\n\x03mtu\x18\x14 \x01(\x05\x12\x11\n\tresolvers\x18\x19 \x03(\t\x12\x16\n\x0esearch_domains\x18\x1a \x03(\t\x12\x11\n\taddresses\x18\x1b \x03(\t\x12\x15\n\raddress_given\x18\x1c \x01(\x08\x12\x15\n\rkeeps_members\x18\x1d \x01(\x08\x12\x1a\n\x12gives_capabilities\x18\x1e \x01(\x08\x12\x14\n\x0c\x64rains_nodes\x18\x1f \x01(\x08\x12\x14\n\x0ckeeps_addons\x18  \x01(\x08\x12\x10\n\x08runtimes\x18! \x03(\t\x12\x0c\n\x04libc\x18\" \x01(\t\x12\x16\n\x0estub_resolvers\x18# \x03(\t\x12\x14\n\x0c\x63\x61pabilities\x18$ \x03(\t\x12\x0f\n\x07\x62oot_id\x18% \x01(\t\x12\x17\n\x0freboot_required\x18& \x01(\x08\x12\x16\n\x0ereboot_refusal\x18\' \x01(\t\x12\x14\n\x0cipv6_address\x18( \x01(\t\x12\x16\n\x0eipv6_addresses\x18) \x03(\t\x12\x18\n\x10kubelet_disk_gib\x18* \x01(\x05\x12\x17\n\x0f\x64ocker_disk_gib\x18+ \x01(\x05\x12\x1b\n\x13\x63ontainerd_disk_gib\x18, \x01(\x05\"[\n\rEnrollRequest\x12\x14\n\x0ctoken_secret\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\'\n\x05\x66\x61\x63ts\x18\x03 \x01(\x0b\x32\x18.fairlead.agent.v1.Facts\"\xa0\x01\n\x0e\x45nrollResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x19\n\x11\x63\x65rtificate_chain\x18\x02 \x01(\t\x12\x10\n\x08\x66leet_id\x18\x03 \x01(\t\x12\x16\n\x0e\x66leet_endpoint\x18\x04 \x01(\t\x12\x38\n\tendpoints\x18\x05 \x03(\x0b\x32%.fairlead.agent.v1.ControllerEndpoint\"F\n\x13RenewExpiredRequest\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\t\x12\x0b\n\x03\x63sr\x18\x02 \x01(\x0c\x12\r\n\x05proof\x18\x03 \x01(\x0c\"1\n\x14RenewExpiredResponse\x12\x19\n\x11\x63\x65rtificate_chain\x18\x01 \x01(\t\"\x14\n\x12GetTakeoverRequest\"@\n\x13GetTakeoverResponse\x12\x12\n\ngeneration\x18\x01 \x01(\x03\x12\x15\n\rtakeover_host\x18\x02 \x01(\t2\xa1\x02\n\x11\x45nrollmentService\x12M\n\x06\x45nroll\x12 .fairlead.agent.v1.EnrollRequest\x1a!.fairlead.agent.v1.EnrollResponse\x12_\n\x0cRenewExpired\x12&.fairlead.agent.v1.RenewExpiredRequest\x1a\'.fairlead.agent.v1.RenewExpiredResponse\x12\\\n\x0bGetTakeover\x12%.fairlead.agent.v1.GetTakeoverRequest\x1a&.fairlead.agent.v1.GetTakeoverResponseB\x1bZ\x19\x66\x61irlead/agent/v1;agentv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,19 +34,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\031fairlead/agent/v1;agentv1'
   _globals['_FACTS']._serialized_start=93
-  _globals['_FACTS']._serialized_end=872
-  _globals['_ENROLLREQUEST']._serialized_start=874
-  _globals['_ENROLLREQUEST']._serialized_end=965
-  _globals['_ENROLLRESPONSE']._serialized_start=968
-  _globals['_ENROLLRESPONSE']._serialized_end=1128
-  _globals['_RENEWEXPIREDREQUEST']._serialized_start=1130
-  _globals['_RENEWEXPIREDREQUEST']._serialized_end=1200
-  _globals['_RENEWEXPIREDRESPONSE']._serialized_start=1202
-  _globals['_RENEWEXPIREDRESPONSE']._serialized_end=1251
-  _globals['_GETTAKEOVERREQUEST']._serialized_start=1253
-  _globals['_GETTAKEOVERREQUEST']._serialized_end=1273
-  _globals['_GETTAKEOVERRESPONSE']._serialized_start=1275
-  _globals['_GETTAKEOVERRESPONSE']._serialized_end=1339
-  _globals['_ENROLLMENTSERVICE']._serialized_start=1342
-  _globals['_ENROLLMENTSERVICE']._serialized_end=1631
+  _globals['_FACTS']._serialized_end=952
+  _globals['_ENROLLREQUEST']._serialized_start=954
+  _globals['_ENROLLREQUEST']._serialized_end=1045
+  _globals['_ENROLLRESPONSE']._serialized_start=1048
+  _globals['_ENROLLRESPONSE']._serialized_end=1208
+  _globals['_RENEWEXPIREDREQUEST']._serialized_start=1210
+  _globals['_RENEWEXPIREDREQUEST']._serialized_end=1280
+  _globals['_RENEWEXPIREDRESPONSE']._serialized_start=1282
+  _globals['_RENEWEXPIREDRESPONSE']._serialized_end=1331
+  _globals['_GETTAKEOVERREQUEST']._serialized_start=1333
+  _globals['_GETTAKEOVERREQUEST']._serialized_end=1353
+  _globals['_GETTAKEOVERRESPONSE']._serialized_start=1355
+  _globals['_GETTAKEOVERRESPONSE']._serialized_end=1419
+  _globals['_ENROLLMENTSERVICE']._serialized_start=1422
+  _globals['_ENROLLMENTSERVICE']._serialized_end=1711
 # @@protoc_insertion_point(module_scope)

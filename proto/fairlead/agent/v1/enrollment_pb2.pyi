@@ -62,6 +62,9 @@ class Facts(_message.Message):
     REBOOT_REFUSAL_FIELD_NUMBER: _builtins.int
     IPV6_ADDRESS_FIELD_NUMBER: _builtins.int
     IPV6_ADDRESSES_FIELD_NUMBER: _builtins.int
+    KUBELET_DISK_GIB_FIELD_NUMBER: _builtins.int
+    DOCKER_DISK_GIB_FIELD_NUMBER: _builtins.int
+    CONTAINERD_DISK_GIB_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     """The hostname, which becomes the node name."""
     machine_id: _builtins.str
@@ -122,6 +125,12 @@ class Facts(_message.Message):
     """The reason that the agent would refuse to reboot the host, such as its node policy. Empty if it would not."""
     ipv6_address: _builtins.str
     """A stable global or unique local IPv6 address on the network interface of `address`. Empty if there is none."""
+    kubelet_disk_gib: _builtins.int
+    """The size of the file system for `/var/lib/kubelet` in GiB, rounded up. 0 if unknown."""
+    docker_disk_gib: _builtins.int
+    """The same for `docker_root`."""
+    containerd_disk_gib: _builtins.int
+    """The same for `/var/lib/containerd/fairlead`."""
     @_builtins.property
     def resolvers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The host's DNS resolvers, as reachable by CoreDNS on the host network."""
@@ -190,10 +199,13 @@ class Facts(_message.Message):
         reboot_refusal: _builtins.str = ...,
         ipv6_address: _builtins.str = ...,
         ipv6_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        kubelet_disk_gib: _builtins.int = ...,
+        docker_disk_gib: _builtins.int = ...,
+        containerd_disk_gib: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "boot_id", b"boot_id", "capabilities", b"capabilities", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "cpus", b"cpus", "docker_api", b"docker_api", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "ipv6_address", b"ipv6_address", "ipv6_addresses", b"ipv6_addresses", "keeps_addons", b"keeps_addons", "keeps_members", b"keeps_members", "kernel", b"kernel", "libc", b"libc", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "reboot_refusal", b"reboot_refusal", "reboot_required", b"reboot_required", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "runtimes", b"runtimes", "search_domains", b"search_domains", "stub_resolvers", b"stub_resolvers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "address_given", b"address_given", "addresses", b"addresses", "agent_version", b"agent_version", "architecture", b"architecture", "asks_questions", b"asks_questions", "boot_id", b"boot_id", "capabilities", b"capabilities", "cgroup_driver", b"cgroup_driver", "cgroup_version", b"cgroup_version", "conntrack_writable", b"conntrack_writable", "containerd_disk_gib", b"containerd_disk_gib", "cpus", b"cpus", "docker_api", b"docker_api", "docker_disk_gib", b"docker_disk_gib", "docker_root", b"docker_root", "docker_version", b"docker_version", "drains_nodes", b"drains_nodes", "gives_capabilities", b"gives_capabilities", "hostname", b"hostname", "ipv6_address", b"ipv6_address", "ipv6_addresses", b"ipv6_addresses", "keeps_addons", b"keeps_addons", "keeps_members", b"keeps_members", "kernel", b"kernel", "kubelet_disk_gib", b"kubelet_disk_gib", "libc", b"libc", "live_restore", b"live_restore", "machine_id", b"machine_id", "memory_bytes", b"memory_bytes", "mtu", b"mtu", "nftables", b"nftables", "os", b"os", "reboot_refusal", b"reboot_refusal", "reboot_required", b"reboot_required", "resolv_conf", b"resolv_conf", "resolvers", b"resolvers", "runtimes", b"runtimes", "search_domains", b"search_domains", "stub_resolvers", b"stub_resolvers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1444,10 +1444,13 @@ class GetClusterResponse(_message.Message):
 
     CLUSTER_FIELD_NUMBER: _builtins.int
     EFFECTIVE_SPEC_JSON_FIELD_NUMBER: _builtins.int
+    HAS_BOUNDED_DISK_RESERVE_FIELD_NUMBER: _builtins.int
     effective_spec_json: _builtins.str
     """The spec of the latest revision as the controller reads it, in JSON: with camelCase keys, expanded shorthands and
     inherited protections. Empty for controllers older than 0.5.0.
     """
+    has_bounded_disk_reserve: _builtins.bool
+    """Whether the default eviction thresholds count at most 100 GiB of a disk. False until the first apply with 0.7.0."""
     @_builtins.property
     def cluster(self) -> Global___Cluster:
         """The requested cluster."""
@@ -1457,10 +1460,11 @@ class GetClusterResponse(_message.Message):
         *,
         cluster: Global___Cluster | None = ...,
         effective_spec_json: _builtins.str = ...,
+        has_bounded_disk_reserve: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "effective_spec_json", b"effective_spec_json"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster", b"cluster", "effective_spec_json", b"effective_spec_json", "has_bounded_disk_reserve", b"has_bounded_disk_reserve"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

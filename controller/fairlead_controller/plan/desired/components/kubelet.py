@@ -21,6 +21,7 @@ from fairlead_controller.plan.desired.components.component_spec import (
     reread_on_change,
     split_names,
 )
+from fairlead_controller.plan.desired.components.kubelet_eviction import build_eviction_config
 from fairlead_controller.plan.desired.components.kubelet_legacy import to_legacy_task
 from fairlead_controller.plan.desired.components.kubelet_shutdown import (
     LOGIND_CONFIG_PATH,
@@ -74,6 +75,7 @@ def build(node: NodeContext) -> ComponentSpec:
         **_build_default_config(node),
         **build_shutdown_config(node.edition, options),
         **_build_pull_config(node, options),
+        **build_eviction_config(node),
     }
     content = deep_merge(defaults, options.config) | ({} if drop_ins else _build_taint_config(node))
     flags = _build_default_flags(node) | ({"config-dir": DROP_IN_DIR} if drop_ins else {})

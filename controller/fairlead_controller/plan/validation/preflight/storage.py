@@ -54,17 +54,19 @@ CONTAINERD_IMAGES_REQUIREMENT = DiskRequirement("images and containers", 4 * GIB
 def check_disk_space(context: PreflightContext) -> Iterator[PreflightIssue]:
     """Check the free space and inodes of the disks for etcd, the kubelet and images."""
     images = CONTAINERD_IMAGES_REQUIREMENT if context.inspection.engine.containerd_store else IMAGES_REQUIREMENT
-    requirements = {
-        ETCD_DIRECTORY: (ETCD_REQUIREMENT, "0"),
-        KUBELET_DIRECTORY: (KUBELET_REQUIREMENT, context.eviction.nodefs),
-        CONTAINERD_DIRECTORY: (CONTAINERD_IMAGES_REQUIREMENT, context.eviction.imagefs),
-    }
     # If the pods' images have their own disk, the kubelet does not monitor Docker's.
     has_image_disk = any(disk.path == CONTAINERD_DIRECTORY for disk in context.inspection.disks)
-    docker_threshold = "0" if has_image_disk and not context.runs_pods_in_docker else context.eviction.imagefs
+    monitors_docker = context.runs_pods_in_docker or not has_image_disk
     for disk in context.inspection.disks:
         if disk.path == ETCD_DIRECTORY and not context.is_control_plane:
             continue
+        eviction = context.eviction.fit_disk(disk.total_bytes)
+        requirements = {
+            ETCD_DIRECTORY: (ETCD_REQUIREMENT, "0"),
+            KUBELET_DIRECTORY: (KUBELET_REQUIREMENT, eviction.nodefs),
+            CONTAINERD_DIRECTORY: (CONTAINERD_IMAGES_REQUIREMENT, eviction.imagefs),
+        }
+        docker_threshold = eviction.imagefs if monitors_docker else "0"
         yield from _check_free_space(disk, *requirements.get(disk.path, (images, docker_threshold)))
 
 
