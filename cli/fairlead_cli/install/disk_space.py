@@ -98,4 +98,5 @@ def _read_reserve_bytes(server: Server, access: FleetAccess, total_bytes: int) -
 
 async def _has_bounded_reserve(client: Client, cluster: str) -> bool:
     request = clusters_pb2.GetClusterRequest(name=f"clusters/{get_short_name(cluster)}")
-    return (await client.call(client.clusters.GetCluster, request)).has_bounded_disk_reserve
+    response: clusters_pb2.GetClusterResponse = await client.call(client.clusters.GetCluster, request)
+    return response.has_bounded_disk_reserve

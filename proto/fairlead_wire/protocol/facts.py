@@ -5,7 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-DOCKER_FACTS = ("docker_version", "docker_api", "docker_root", "cgroup_driver", "live_restore", "runtimes")
+DOCKER_FACTS = (
+    "docker_version",
+    "docker_api",
+    "docker_root",
+    "docker_disk_gib",
+    "cgroup_driver",
+    "live_restore",
+    "runtimes",
+)
 """The facts that come from Docker. While Docker is unreachable they have their defaults, and the version is empty."""
 GLIBC, MUSL, NO_LIBC = "glibc", "musl", "none"
 """The values of `Facts.libc`. It is empty if the C library is unknown, as with older agents."""

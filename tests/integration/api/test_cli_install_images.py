@@ -165,21 +165,21 @@ def test_upgrade_replaces_the_controller_only_if_its_images_fit(
 @pytest.mark.parametrize(
     ("options", "free_gib", "facts", "is_built"),
     [
-        ("--upgrade", 36, {}, False),
-        ("--upgrade", 44, {}, True),
-        ("--upgrade --skip-check disk-space", 25, {}, True),
-        ("--upgrade", 36, {"has_build": True}, True),
-        ("--upgrade", 25, {"has_build": True}, False),
-        ("--upgrade", 36, {"has_controller_disk": True}, True),
-        ("--upgrade", 33, {"has_controller_disk": True}, False),
-        ("--images-only", 33, {}, False),
+        ("--upgrade", 21, {}, False),
+        ("--upgrade", 29, {}, True),
+        ("--upgrade --skip-check disk-space", 10, {}, True),
+        ("--upgrade", 21, {"has_build": True}, True),
+        ("--upgrade", 10, {"has_build": True}, False),
+        ("--upgrade", 21, {"has_controller_disk": True}, True),
+        ("--upgrade", 18, {"has_controller_disk": True}, False),
+        ("--images-only", 18, {}, False),
     ],
     ids=["short", "enough", "skipped", "resumed", "resumed-short", "own-disk", "own-disk-short", "images-only"],
 )
 def test_build_starts_only_if_it_fits_in_addition_to_the_reserve(
     beside, fairlead, server, monkeypatch, options, free_gib, facts, is_built
 ):
-    """The disk has 200 GiB, of which 32 GiB must stay free."""
+    """The disk has 200 GiB, of which 17 GiB must stay free."""
     add_node(beside)
     succeed(fairlead, *APPLY)
     facts = {"controller_disk_kib": (200 * GIB, free_gib * GIB), **facts}

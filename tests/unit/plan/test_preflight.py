@@ -231,8 +231,8 @@ FAULTS: list[FaultCase] = [
     (
         "disk-space",
         WARNING,
-        build_disk_facts("/var/lib/docker", 41 * GIB, 252 * GIB),
-        "another 3.2 GiB",
+        build_disk_facts("/var/lib/docker", 18 * GIB, 252 * GIB),
+        "another 3.0 GiB",
         "/var/lib/docker",
     ),
     ("disk-space", ERROR, build_disk_facts("/var/lib/kubelet", 9 * GIB), "below 10%", "/var/lib/kubelet"),
