@@ -9,7 +9,8 @@ from typing import Any
 
 from fairlead.api.v1 import volumes_pb2
 from fairlead.api.v1.volumes_pb2 import Volume, VolumeChange, VolumeOperation
-from fairlead_cli.deploy.decisions.restore_points import RestorePoint, StoredVolume, group_points
+from fairlead_cli.deploy.decisions.releases import ProjectRelease
+from fairlead_cli.deploy.decisions.restore_points import RestorePoint, StoredVolume, group_points, list_release_points
 from fairlead_cli.deploy.session import Session
 from fairlead_cli.framework.operation import OperationRun
 from fairlead_cli.framework.options import run_with_client
@@ -85,6 +86,18 @@ class ProjectCopies:
             if item.error:
                 raise FairleadError(f"Volume {get_volume_name(item.claim)}: {item.error}")
         return results
+
+    def list_copied_releases(self, releases: Sequence[ProjectRelease]) -> list[int]:
+        """Return the numbers of those releases that have a copy from before their changes, or [] after an error."""
+        try:
+            volumes = self.list_volumes()
+        except FairleadError:
+            return []
+        points = list_restore_points(volumes)
+        numbers = [item.number for item in releases if list_release_points(points, item.number, item.created_at)]
+        operations = (item for volume in volumes for item in volume.operations)
+        uploading = {item.release for item in operations if item.running and item.captured}
+        return sorted({*numbers, *uploading.intersection(item.number for item in releases)})
 
     def copy_after_change(self, release: int = 0, waits: bool = False) -> None:
         """Copy changed data now instead of within the hour. A failure is only a warning, because the change is done."""

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from fairlead_cli.deploy.copies import ProjectCopies, get_volume_name
 from fairlead_cli.deploy.decisions.changes import Action, Step
-from fairlead_cli.deploy.decisions.marks import identify_release, is_restored, read_mark
+from fairlead_cli.deploy.decisions.marks import identify_release, is_restored, map_store_images, read_mark
 from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease, Releases, get_key
 from fairlead_cli.deploy.decisions.workload_status import get_version, select_pods
 from fairlead_cli.deploy.jobs import name_job
@@ -36,7 +36,7 @@ COPY_FAILED = "copy-failed"
 
 
 class Executor:
-    """Runs the steps of one release. `started_jobs`, `has_copy` and `sites` collect their results.
+    """Runs the steps of one release. `started_jobs` and `sites` collect their results.
 
     `marked` is the record that the volumes' marks name. In an undo, that is the release which returns.
     """
@@ -54,7 +54,6 @@ class Executor:
         self._history = history
         self._marked = marked
         self._copies = copies
-        self.has_copy = False
         self._namespace = namespace
         self._release = release
         self._waiter = waiter
@@ -102,20 +101,21 @@ class Executor:
         time.sleep(SETTLE_SECONDS)
 
     def _mark_volumes(self, step: Step) -> None:
-        mark_claims(self._namespace, self._history, self._marked, self._namespace.list_objects(CLAIM), step.documents)
+        stores = map_store_images(self._release, self._release.data_images)
+        claims = self._namespace.list_objects(CLAIM)
+        mark_claims(self._namespace, self._history, self._marked, claims, stores, step.documents)
 
     def _copy_volumes(self, step: Step) -> None:
         """Wait until a copy has captured the data. If the release was interrupted after that, its first copy stays."""
         claims = self._namespace.list_objects(CLAIM)
-        marks = [read_mark(claim) or DataMark() for claim in claims]
-        if any(mark.release == identify_release(self._marked) for mark in marks):
-            self.has_copy = True
+        marked = [(read_mark(claim) or DataMark()).release for claim in claims]
+        if identify_release(self._marked) in marked:
             return
         if current := self._history.current:  # A restore of the copy must find the release that runs now.
             unknown = [
-                claim for claim, mark in zip(claims, marks, strict=True) if is_restored(claim) or not mark.release
+                claim for claim, release in zip(claims, marked, strict=True) if is_restored(claim) or not release
             ]
-            mark_claims(self._namespace, self._history, current, unknown)
+            mark_claims(self._namespace, self._history, current, unknown, self._release.data_images)
         print_err(f"Copying the volumes {step.details}.")
         try:
             operations = self._copies.start(CopyPurpose.BEFORE_RELEASE, self._release.number)
@@ -125,10 +125,12 @@ class Executor:
             raise WorkloadFailure(
                 step.service, COPY_FAILED, f"the copy of the volumes failed. {error.message}", fix
             ) from None
-        self.has_copy = bool(operations)
+        self._warn_about_others({get_volume_name(item.claim) for item in operations})
+
+    def _warn_about_others(self, copied: set[str]) -> None:
         used = {name for item in self._release.objects for name in list_claims(get_pod_template(item))}
         filled = (item for item in self._namespace.list_objects(CLAIM, "") if get_field(item, "spec", "volumeName"))
-        if others := used.intersection(map(get_name, filled)) - {get_volume_name(item.claim) for item in operations}:
+        if others := used.intersection(map(get_name, filled)) - copied:
             print_err(f"Warning: These volumes get no copies: {', '.join(sorted(others))}.")
 
     def _run_job(self, step: Step) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Sequence
+from dataclasses import replace
 
-from fairlead_cli.deploy.decisions.marks import compute_mark, is_restored, read_mark
-from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease, Releases
+from fairlead_cli.deploy.decisions.marks import compute_mark, is_restored, map_store_images, read_mark
+from fairlead_cli.deploy.decisions.releases import CLAIM, DataImages, ProjectRelease, Releases
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import get_name
@@ -17,11 +19,18 @@ def mark_claims(
     history: Releases,
     release: ProjectRelease,
     claims: Sequence[Document],
+    stores: DataImages,
     jobs: Sequence[Document] = (),
 ) -> None:
-    """Record that a recorded release runs on these claims, and that these jobs have completed."""
+    """Record that a recorded release and these stores run on these claims, and that these jobs have completed."""
     for claim in claims:
-        mark = compute_mark(claim, history, release, jobs)
+        mark = compute_mark(claim, history, release, stores, jobs)
         if mark != read_mark(claim) or is_restored(claim):
-            annotations = {MARK_ANNOTATION: str(mark), RESTORED_ANNOTATION: None}
+            annotations = {MARK_ANNOTATION: str(replace(mark, serial=secrets.token_hex(4))), RESTORED_ANNOTATION: None}
             namespace.patch(CLAIM, get_name(claim), {"metadata": {"annotations": annotations}})
+
+
+def mark_current(namespace: Namespace, history: Releases, current: ProjectRelease) -> None:
+    """Record that the current release runs on all claims, also on those that were restored without a release."""
+    stores = map_store_images(current, current.data_images)
+    mark_claims(namespace, history, current, namespace.list_objects(CLAIM), stores)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from fairlead_cli.deploy.decisions.changes import Action, Step, Undo, build_step, format_name
@@ -85,7 +85,7 @@ def format_log_lines(service: str, lines: Sequence[str]) -> str:
 
 
 def build_release_error(
-    number: int, failure: WorkloadFailure, outcome: Outcome, is_unfinished: bool, restore_command: str
+    number: int, failure: WorkloadFailure, outcome: Outcome, is_unfinished: bool, restore_commands: Mapping[int, str]
 ) -> FairleadError:
     """Return the error for a failed release, which states what runs now, and how to undo its changes to data."""
     sentences = [f"Release {number} failed in {failure.service}: {failure.cause.rstrip('.')}."]
@@ -103,8 +103,11 @@ def build_release_error(
         sentences.append(f"The new image of {kept} stays, because it may have upgraded the files in its volume.")
     if outcome.started_jobs:
         sentences.append(f"The changes that {', '.join(outcome.started_jobs)} made to data were not undone.")
-    fix = failure.fix
-    if restore_command:  # A second run of a failed migration can repeat its damage.
-        restore = f"To return the data and the site to their state before this release, run `{restore_command}`."
-        fix = restore if fix == CRASH_FIX else f"{restore} Afterward: {fix}"
+    fixes = [failure.fix]
+    if command := restore_commands.get(number):  # A second run of a failed migration can repeat its damage.
+        restore = f"To return the data and the site to their state before this release, run `{command}`."
+        fixes = [restore] if failure.fix == CRASH_FIX else [restore, f"Afterward: {failure.fix}"]
+    if (first := min(restore_commands, default=number)) != number:
+        fixes.append(f"Release {first} had already failed. To undo its changes too, run `{restore_commands[first]}`.")
+    fix = " ".join(fixes)
     return FairleadError(" ".join(sentences), fix, reason=Reason.RELEASE_FAILED)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from fairlead.api.v1 import images_pb2
 from fairlead_cli.connection.client import Client
@@ -85,10 +85,14 @@ class ProjectRegistry:
         for line in describe_verification(verification, platform, self.platforms):
             print_err(line)
 
+    def list_missing(self, references: Iterable[str]) -> frozenset[str]:
+        """Return those of these images that the registry does not have."""
+        stored = {item.reference for item in self._listing.images}
+        return frozenset(reference for reference in references if _to_tag(reference) not in stored)
+
     def require_images(self, references: Collection[str]) -> None:
         """Raise `Missing` unless the registry has these images. A controller restore can have lost them."""
-        stored = {item.reference for item in self._listing.images}
-        if missing := sorted({_to_tag(reference) for reference in references} - stored):
+        if missing := sorted(set(map(_to_tag, self.list_missing(references)))):
             raise Missing(
                 f"The fleet's registry no longer has {', '.join(missing)}. Nothing was changed.",
                 "Choose another release, or deploy that version from its source.",

@@ -5,15 +5,17 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from itertools import takewhile
 from typing import Any
 
 from fairlead_cli.deploy.copies import ProjectCopies
 from fairlead_cli.deploy.decisions.changes import CHANGING_ACTIONS, Action, Step, list_sites, runs_job
 from fairlead_cli.deploy.decisions.marks import is_restored, list_missing_jobs
-from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRelease
+from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRelease, ReleaseState
 from fairlead_cli.deploy.decisions.steps import plan_steps
 from fairlead_cli.deploy.decisions.stores import find_data_images, list_downgrades
 from fairlead_cli.deploy.history import History
+from fairlead_cli.deploy.marking import mark_current
 from fairlead_cli.deploy.pausing import resume_cron_jobs
 from fairlead_cli.deploy.planning import try_release
 from fairlead_cli.deploy.preview import (
@@ -175,6 +177,7 @@ class Releaser:
             self._report_failure(failure, Outcome())
             message = f"Nothing has changed, but {failure.service} is not ready: {failure.cause}."
             raise FairleadError(message, failure.fix, reason=Reason.RELEASE_FAILED) from None
+        mark_current(self._namespace, self._history, current)
         sites = SiteChecker(self._namespace, read_statuses(self._namespace, list_sites(steps))).check(list_sites(steps))
         self._complete_release(current, sites, "unchanged", f"No changes. Release {current.number} is running.")
 
@@ -191,15 +194,24 @@ class Releaser:
                 )
             raise
         if outcome.failure:
-            command = ""
-            has_changed_data = bool(outcome.started_jobs or outcome.kept_stores)
-            if outcome.has_copy and has_changed_data and outcome.failure.code != JOB_RUNNING:
-                target = f"-p {self._namespace.name} --cluster {self._session.access.cluster}"
-                command = f"fairlead app restore --before-release {release.number} {target}"
-            self._result["restore_command"] = command or None
+            commands = self._list_restore_commands(copies, release, outcome)
+            self._result["restore_command"] = commands.get(release.number)
             self._report_failure(outcome.failure, outcome)
-            raise build_release_error(release.number, outcome.failure, outcome, self._history.is_interrupted, command)
+            raise build_release_error(release.number, outcome.failure, outcome, self._history.is_interrupted, commands)
         self._complete_release(release, outcome.sites, "deployed", f"Release {release.number} is running.")
+
+    def _list_restore_commands(self, copies: ProjectCopies, failed: ProjectRelease, outcome: Outcome) -> dict[int, str]:
+        """Return the commands that undo the changes to data by this release and the failed ones before it."""
+        is_running = outcome.failure is not None and outcome.failure.code == JOB_RUNNING
+        if is_running or not (outcome.started_jobs or outcome.kept_stores):
+            return {}
+        earlier = [item for item in self._history.releases if item.number <= failed.number]
+        attempts = list(takewhile(lambda item: item.state is not ReleaseState.DEPLOYED, reversed(earlier)))
+        target = f"-p {self._namespace.name} --cluster {self._session.access.cluster}"
+        return {
+            number: f"fairlead app restore --before-release {number} {target}"
+            for number in copies.list_copied_releases(attempts)
+        }
 
     def _complete_release(self, release: ProjectRelease, sites: Sequence[SiteResult], state: str, summary: str) -> None:
         resume_cron_jobs(self._namespace, self._namespace.list_objects("CronJob"))

@@ -16,14 +16,14 @@ from typing import Any
 
 from fairlead.api.v1.volumes_pb2 import RestoreVolumeRequest, UndoVolumeRequest, Volume, VolumeChange, VolumeOperation
 from fairlead_cli.deploy.copies import ProjectCopies, get_volume_name, list_restore_points
-from fairlead_cli.deploy.decisions.marks import is_restored, list_missing_jobs, predict_restore
+from fairlead_cli.deploy.decisions.marks import is_restored, list_missing_jobs, predict_restore, read_mark
 from fairlead_cli.deploy.decisions.releases import CLAIM, Observation
-from fairlead_cli.deploy.decisions.restore_points import Selection, choose_volumes
-from fairlead_cli.deploy.decisions.rollback import draft_restore
+from fairlead_cli.deploy.decisions.restore_points import ID_LENGTH, Selection, choose_volumes, get_point_id
+from fairlead_cli.deploy.decisions.rollback import describe_unknown_data, draft_restore
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.jobs import clear_earlier_jobs
 from fairlead_cli.deploy.lock import lock_project
-from fairlead_cli.deploy.marking import mark_claims
+from fairlead_cli.deploy.marking import mark_current
 from fairlead_cli.deploy.pausing import resume_services, stop_services
 from fairlead_cli.deploy.planning import observe
 from fairlead_cli.deploy.registry import ProjectRegistry
@@ -59,10 +59,18 @@ class ProjectRestore:
     def __post_init__(self) -> None:
         self._copies = ProjectCopies(self.session, self.namespace.name)
         self._history = History(self.namespace)
+        self._registry = ProjectRegistry(self.session, self.namespace.name)
         self._write = choose_writer(self.options.output)
-        self._undo_command = (
-            f"fairlead app restore --undo -p {self.namespace.name} --cluster {self.session.access.cluster}"
-        )
+        # The safety copy and the restored copy are the states from before any migration that the restore runs.
+        self._release_options = replace(self.options, yes=True, makes_copies=False)
+        self._point_id = ""
+
+    def _format_command(self, point_id: str) -> str:
+        """Return the command that restores a copy, or that undoes a restore if the ID is empty."""
+        selection = point_id or "--undo"
+        options = " --keep-release" if self.keeps_release and point_id else ""
+        target = f"-p {self.namespace.name} --cluster {self.session.access.cluster}"
+        return f"fairlead app restore {selection}{options} {target}"
 
     def run(self) -> None:
         """Preview the restore, prompt, and perform it. Raises `FairleadError`."""
@@ -87,7 +95,7 @@ class ProjectRestore:
             request.validate_only = False
             request.preview_token = change.token
             self._replace_volumes(request)
-        self._start_services(fields, is_copied=not done and self.selection is not None)
+        self._start_services(fields)
 
     def _list_settled_volumes(self) -> list[Volume]:
         """Wait for an interrupted restore, and for the upload of a release's copy, which the user may want."""
@@ -102,7 +110,13 @@ class ProjectRestore:
         project = self.namespace.name
         if self.selection:
             existing = [get_volume_name(item.claim) for item in volumes if not item.missing_claim]
-            chosen = choose_volumes(list_restore_points(volumes), self.selection, existing)
+            started = (
+                item.created_at for item in self._history.releases if item.number == self.selection.before_release
+            )
+            chosen = choose_volumes(
+                list_restore_points(volumes), replace(self.selection, started_at=next(started, 0.0)), existing
+            )
+            self._point_id = get_point_id(chosen)
             return RestoreVolumeRequest(backup_ids={f"{project}/{item.volume}": item.id for item in chosen})
         changes = [item for item in _list_last_changes(volumes) if item.keeps_previous]
         if not changes:
@@ -117,15 +131,21 @@ class ProjectRestore:
         self, request: _Request, volumes: Sequence[Volume], observed: Observation
     ) -> list[VolumeOperation]:
         """Return the operations of an earlier run of this command that has not started the services."""
-        deployments = observed.select("Deployment")
-        is_stopped = not any(item["spec"]["replicas"] for item in deployments)
-        was_starting = self._history.is_interrupted and self._history.releases[-1].is_restore
-        is_waiting = bool(deployments) and is_stopped and any(map(is_restored, observed.select(CLAIM)))
-        changes = _list_last_changes(volumes) if was_starting or is_waiting else []
+        changes = _list_last_changes(volumes) if _has_unfinished_restore(self._history, observed) else []
         if isinstance(request, UndoVolumeRequest):
             return [item for item in changes if item.action == "undo" and item.claim == request.claim]
         same = [item for item in changes if item.backup.id == request.backup_ids.get(item.claim)]
-        return same if len(same) == len(request.backup_ids) else []
+        if len(same) == len(request.backup_ids):
+            return same
+        restores = [item.backup for item in changes if item.action == "restore"]
+        if restores and self.selection and self.selection.time:  # An age selects a later copy with each run.
+            unfinished = max(restores, key=lambda item: item.create_time.seconds).instant[:ID_LENGTH]
+            raise Refused(
+                "An earlier restore is unfinished, and this time selects another copy. Nothing was changed.",
+                f"To finish it, run `{self._format_command(unfinished)}`. The other copy is {self._point_id}.",
+                reason=Reason.OPERATION_IN_PROGRESS,
+            )
+        return []
 
     def _predict(
         self, observed: Observation, volumes: Sequence[Volume], operations: Sequence[VolumeOperation]
@@ -143,7 +163,9 @@ class ProjectRestore:
     ) -> dict[str, Any]:
         """Print the changes of the volumes and of the services, and return their fields for JSON."""
         project = self.namespace.name
+        observed = self._note_lost_images(observed)
         risks = [*_describe_gaps(change.operations, volumes if self.selection else ()), *change.warnings]
+        risks += describe_unknown_data(self._history, observed, self.keeps_release)
         lines = ["An earlier run has restored the volumes."] if is_done else _describe_volumes(change.operations)
         heading = f"Restore of {project} in cluster {self.session.access.cluster}:\n"
         self._write("\n".join((heading, *lines, *(f"Warning: {risk}" for risk in risks), "")))
@@ -160,11 +182,16 @@ class ProjectRestore:
         draft = self._draft_release(observed)
         if draft is None:
             return fields
-        ProjectRegistry(self.session, project).require_images(
-            [item.reference for item in draft.release.images.values()]
+        self._registry.require_images([item.reference for item in draft.release.images.values()])
+        return Releaser(self.session, self.namespace, self._history, self._release_options, fields).preview(
+            draft, observed
         )
-        options = replace(self.options, makes_copies=self.selection is None)
-        return Releaser(self.session, self.namespace, self._history, options, fields).preview(draft, observed)
+
+    def _note_lost_images(self, observed: Observation) -> Observation:
+        marks = filter(None, map(read_mark, observed.select(CLAIM)))
+        return replace(
+            observed, lost_images=self._registry.list_missing(image for mark in marks for _, image in mark.stores)
+        )
 
     def _draft_release(self, observed: Observation) -> Draft | None:
         drafted = draft_restore(self._history, observed, self.keeps_release)
@@ -199,12 +226,12 @@ class ProjectRestore:
             cause = f"{error.cause}." if isinstance(error, WorkloadFailure) else str(error)
             raise FairleadError(f"No data was changed. {cause}", reason=Reason.RELEASE_FAILED) from None
         except BaseException:
-            _report_interruption()
+            self._report_interruption()
             raise
         try:
             results = self._copies.follow(change.operations)
         except BaseException:
-            _report_interruption()
+            self._report_interruption()
             raise
         if failed := next((item for item in results if item.error), None):
             resume_services(namespace, workloads)
@@ -214,22 +241,26 @@ class ProjectRestore:
                 reason=Reason.RELEASE_FAILED,
             )
 
-    def _start_services(self, fields: dict[str, Any], is_copied: bool) -> None:
-        observed = observe(self.namespace)
+    def _report_interruption(self) -> None:
+        command = self._format_command(self._point_id)
+        print_err(f"\nThe services are stopped, and the restore may continue. To finish it, run `{command}`.")
+
+    def _start_services(self, fields: dict[str, Any]) -> None:
+        undo = self._format_command("")
+        observed = self._note_lost_images(observe(self.namespace))
         draft = self._draft_release(observed)
         if draft is None:
             self._write("The volumes are restored. Run `fairlead deploy` to start the services.")
             print_document(self.options.output, {**fields, "state": "restored"})
             return
-        options = replace(self.options, yes=True, makes_copies=not is_copied)
         try:
-            Releaser(self.session, self.namespace, self._history, options, fields).release(
+            Releaser(self.session, self.namespace, self._history, self._release_options, fields).release(
                 draft, observed, is_previewed=True
             )
         except FairleadError as error:
-            error.next_step = f"The volumes are restored. To return to the replaced data, run `{self._undo_command}`."
+            error.next_step = f"The volumes are restored. To return to the replaced data, run `{undo}`."
             raise
-        self._write(f"To return to the replaced data within a week, run `{self._undo_command}`.")
+        self._write(f"To return to the replaced data within a week, run `{undo}`.")
 
 
 def fit_project(session: Session, project: str, timeout: float) -> None:
@@ -245,11 +276,17 @@ def fit_project(session: Session, project: str, timeout: float) -> None:
         observed = observe_settled(locked, history)
         current = history.current
         if current and not history.is_interrupted and not list_missing_jobs(history, current, observed):
-            mark_claims(locked, history, current, observed.select(CLAIM))
+            mark_current(locked, history, current)
         elif drafted := draft_restore(history, observed, keeps_release=True):
             options = ReleaseOptions(timeout, True, False, OutputFormat.TABLE, makes_copies=False)
             with redirect_stdout(sys.stderr):  # The caller prints the result.
                 Releaser(session, locked, history, options).release(Draft(*drafted), observed)
+
+
+def _has_unfinished_restore(history: History, observed: Observation) -> bool:
+    replicas = [item["spec"]["replicas"] for item in observed.select("Deployment")]
+    is_waiting = bool(replicas) and not any(replicas) and any(map(is_restored, observed.select(CLAIM)))
+    return is_waiting or (history.is_interrupted and history.releases[-1].is_restore)
 
 
 def _list_last_changes(volumes: Sequence[Volume]) -> list[VolumeOperation]:
@@ -279,7 +316,3 @@ def _describe_gaps(operations: Sequence[VolumeOperation], volumes: Sequence[Volu
     restored = {item.claim for item in operations}
     for volume in (item for item in volumes if item.claim not in restored and not item.missing_claim):
         yield f"Volume {get_volume_name(volume.claim)} has no copy from that time, and keeps its present data."
-
-
-def _report_interruption() -> None:
-    print_err("\nThe services are stopped, and the restore may continue. Run the command again to finish it.")

@@ -35,8 +35,7 @@ class Outcome:
     """The result of a release. The fields after `failure` describe its undo.
 
     `restored` is the number of the release that runs again, or 0. `undo_failure` is set if that release is not ready
-    either. `started_jobs` has the jobs whose effects remain. `kept_stores` keep their new image. With
-    `has_copy`, the volumes were copied before those changes.
+    either. `started_jobs` has the jobs whose effects remain. `kept_stores` keep their new image.
     """
 
     sites: Sequence[SiteResult] = ()
@@ -45,7 +44,6 @@ class Outcome:
     restored: int = 0
     undo_failure: WorkloadFailure | None = None
     kept_stores: Sequence[str] = ()
-    has_copy: bool = False
 
 
 def observe_settled(namespace: Namespace, history: History, failed_service: str = "") -> Observation:
@@ -102,10 +100,10 @@ class Rollout:
                 sites=executor.sites,
                 failure=failure,
                 started_jobs=executor.started_jobs,
-                has_copy=executor.has_copy,
             )
         self._history.finish(release, ReleaseState.DEPLOYED)
-        if (executor.started_jobs or executor.has_copy) and self._namespace.list_objects(CLAIM):
+        has_changed_data = executor.started_jobs or any(step.action is Action.COPY for step in self._steps)
+        if has_changed_data and self._namespace.list_objects(CLAIM):
             self._copies.copy_after_change(release.number)
         self._clean_up()
         return Outcome(executor.sites)

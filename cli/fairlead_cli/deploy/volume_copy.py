@@ -7,6 +7,7 @@ replaces the contents, and the services are stopped only for that step.
 from __future__ import annotations
 
 import difflib
+import secrets
 import subprocess
 import tarfile
 import time
@@ -88,11 +89,8 @@ class VolumeCopy:
 
     def run(self) -> int:
         """Copy the directory, and return the number of bytes. Raises `FairleadError`."""
-        copies = ProjectCopies(self.session, self.namespace.name)
         with self._run_helper():
             self._require_empty()
-            if self.replaces and self.makes_copies and self._execute(_LIST):
-                self._save_contents(copies)
             try:
                 size = self._upload()
             except BaseException:
@@ -108,10 +106,12 @@ class VolumeCopy:
                 reason=Reason.RELEASE_FAILED,
             ) from None
         print_err("Creating a copy of the new contents.")
-        copies.copy_after_change(waits=True)
+        ProjectCopies(self.session, self.namespace.name).copy_after_change(waits=True)
         return size
 
-    def _save_contents(self, copies: ProjectCopies) -> None:
+    def _save_contents(self) -> None:
+        """Copy the contents with their last writes. That copy also has the upload, in its hidden directory."""
+        copies = ProjectCopies(self.session, self.namespace.name)
         print_err("Creating a copy of the present contents.")
         try:
             operations = copies.wait(copies.start(CopyPurpose.BEFORE_REPLACEMENT))
@@ -169,6 +169,8 @@ class VolumeCopy:
             stop_services(namespace, workloads)
             self._wait_until(lambda: not self._list_other_pods(), f"no other pod uses volume {self.volume}")
             self._require_empty()  # A service may have written a file during the upload.
+            if self.makes_copies and self.replaces and self._execute(_LIST):
+                self._save_contents()
             is_intact = False
             self._mark_incomplete("true")
             self._execute(_SWITCH)
@@ -186,7 +188,7 @@ class VolumeCopy:
         annotations = {INCOMPLETE_ANNOTATION: value}
         if value:  # The next release runs its jobs on the new data, even if nothing else has changed.
             mark = read_mark(self.namespace.get(CLAIM, self.volume) or {}) or DataMark()
-            annotations[MARK_ANNOTATION] = str(DataMark(mark.release))
+            annotations[MARK_ANNOTATION] = str(DataMark(mark.release, serial=secrets.token_hex(4)))
         self.namespace.patch(CLAIM, self.volume, {"metadata": {"annotations": annotations}})
 
     def _list_users(self, kind: str) -> list[Document]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from typing import Any
 
 from fairlead.api.v1 import volumes_pb2
@@ -52,17 +52,22 @@ def follow_operations(
     async def follow(client: Client) -> None:
         async for response in client.following(client.volumes.WatchVolumeOperations, request):
             show(response.operations)
-            if capture_seconds and all(item.captured or not item.running for item in latest.values()):
+            if capture_seconds and all(map(_has_captured, latest.values())):
                 return
             # Finished operations expire, so a reconnect requests only the others.
             request.ids[:] = [item.id for item in response.operations if item.running] or [*request.ids]
 
-    async def follow_in_time(client: Client) -> None:
-        try:
-            await asyncio.wait_for(follow(client), capture_seconds)
-        except TimeoutError:
-            raise Overdue(f"The copy has taken over {capture_seconds:.0f} s.", "Raise `--timeout`.") from None
-
     if operations:
-        run_with_client(run.context, follow_in_time)
+        run_with_client(run.context, lambda client: _wait_in_time(follow(client), capture_seconds))
     return [*latest.values()]
+
+
+def _has_captured(operation: VolumeOperation) -> bool:
+    return operation.captured or not operation.running
+
+
+async def _wait_in_time(work: Awaitable[None], seconds: float | None) -> None:
+    try:
+        await asyncio.wait_for(work, seconds)
+    except TimeoutError:
+        raise Overdue(f"The copy has taken over {seconds:.0f} s.", "Raise `--timeout`.") from None

@@ -139,9 +139,7 @@ class VolumePlanner:
             copies = [
                 replace(self._plan_backup(item, holder), purpose=purpose, pod_group=first.claim) for item in volumes
             ]
-            # A volume whose scheduled copies fail must not take those of the project's other volumes with it.
-            is_failing = purpose is CopyPurpose.SCHEDULED and any(item.failures for item in copies)
-            groups[first.claim if is_failing else first.project or first.claim] += copies
+            groups[_choose_instant(copies)] += copies
         return [_form_group(group) for group in groups.values()], skipped
 
     def _check_in_place(self, volumes: Sequence[Volume]) -> None:
@@ -431,3 +429,10 @@ def _form_group(operations: Sequence[VolumeOperation]) -> Group:
     if not partners:
         return [first]
     return [replace(first, group=first.id), *(replace(item, group=first.id, is_partner=True) for item in partners)]
+
+
+def _choose_instant(copies: Sequence[VolumeOperation]) -> str:
+    """Return the key of the group for a pod's copies. Failing scheduled copies must not fail those of the project."""
+    first = copies[0]
+    is_failing = first.purpose is CopyPurpose.SCHEDULED and any(item.failures for item in copies)
+    return first.claim if is_failing else first.target.project or first.claim

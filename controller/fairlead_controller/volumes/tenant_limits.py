@@ -46,14 +46,7 @@ def check_request_allowed(group: Sequence[VolumeOperation], existing: Iterable[V
         )
     if first.action is VolumeAction.BACKUP:
         for operation in group:
-            backups = [item for item in own if item.action is VolumeAction.BACKUP and item.claim == operation.claim]
-            same_kind = [item for item in backups if item.noun == operation.noun]
-            if operation.holder:
-                _check_rate(
-                    same_kind, f"copies of volume {operation.claim}", now, MAX_RUNNING_COPIES, MAX_HOURLY_COPIES
-                )
-            else:
-                _check_rate(same_kind, f"backups of volume {operation.claim}", now)
+            _check_backup_rate(operation, own, now)
         return
     changes = [item for item in own if item.action is not VolumeAction.BACKUP]
     _check_rate(changes, "restores and undos", now)
@@ -100,6 +93,14 @@ def check_backup_fits(restore: VolumeOperation, inventory: VolumeInventory) -> N
             f"The backup has {format_size(data_bytes)}, but PVC {target.claim} requests only {target.capacity}.",
             "Create a larger PVC, and restore into it with `--to`.",
         )
+
+
+def _check_backup_rate(operation: VolumeOperation, existing: Sequence[VolumeOperation], now: float) -> None:
+    same = [item for item in existing if (item.noun, item.claim) == (operation.noun, operation.claim)]
+    if operation.holder:
+        _check_rate(same, f"copies of volume {operation.claim}", now, MAX_RUNNING_COPIES, MAX_HOURLY_COPIES)
+    else:
+        _check_rate(same, f"backups of volume {operation.claim}", now)
 
 
 def _check_rate(

@@ -63,9 +63,10 @@ class TenantVolumes:
     def limit_planner(self, planner: VolumePlanner) -> VolumePlanner:
         """Return a planner that knows only the tenant's volumes. Its choice of nodes still considers all volumes."""
         copies = self.select(VolumeInventory(repositories=planner.unavailable_copies)).repositories
-        limited = replace(
-            planner, inventory=self.select(planner.inventory), tenant=self.name, unavailable_copies=copies
-        )
+        own = self.select(planner.inventory)
+        misplaced = tuple(filter(own.find_volume, planner.inventory.misplaced))
+        inventory = replace(own, holders=planner.inventory.holders, misplaced=misplaced)
+        limited = replace(planner, inventory=inventory, tenant=self.name, unavailable_copies=copies)
         limited.placer = planner.placer
         return limited
 

@@ -1,12 +1,13 @@
 """The labels and annotations by which the controller recognizes the volumes of a project of `fairlead deploy`.
 
-A *mark* describes a volume's data: the release that runs on it, and the jobs that have completed on it. The CLI writes
-it on the claim. The controller stores it with each backup, and puts it back on the claim with that backup's data.
+A *mark* describes a volume's data: the release and the database images that run on it, and the jobs that have
+completed on it. The CLI writes it on the claim. The controller stores it with each backup, and puts it back on the
+claim with that backup's data.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 MANAGER = "fairlead-deploy"
@@ -31,16 +32,23 @@ class CopyPurpose(StrEnum):
 
 @dataclass(frozen=True)
 class DataMark:
-    """The ID of a release, which is empty if it is unknown, and the names of the completed jobs."""
+    """The ID of a release, the names of the completed jobs, and the service and the image of each store.
+
+    An empty `release` and empty `stores` are unknown. `serial` is new after each change, even one that is reverted.
+    """
 
     release: str = ""
     jobs: frozenset[str] = frozenset()
+    stores: frozenset[tuple[str, str]] = frozenset()
+    serial: str = field(default="", compare=False)
 
     @staticmethod
     def parse(text: str) -> DataMark:
         """Return the mark in an annotation. Users can edit it, so any text is valid."""
-        release, _, jobs = text[:MAX_MARK_LENGTH].partition(";")
-        return DataMark(release, frozenset(jobs.split()))
+        release, jobs, stores, serial = f"{text[:MAX_MARK_LENGTH]};;;".split(";")[:4]
+        pairs = (item.partition("=") for item in stores.split())
+        return DataMark(release, frozenset(jobs.split()), frozenset((name, image) for name, _, image in pairs), serial)
 
     def __str__(self) -> str:
-        return f"{self.release};{' '.join(sorted(self.jobs))}"
+        stores = " ".join(sorted(f"{name}={image}" for name, image in self.stores))
+        return ";".join((self.release, " ".join(sorted(self.jobs)), stores, self.serial)).rstrip(";")

@@ -52,7 +52,8 @@ class User:
         self._session.open_namespace = lambda _: self.namespace
         self.volumes = VolumeService(cluster, monkeypatch, project)
         self.makes_copies = True
-        monkeypatch.setattr(restoring, "ProjectRegistry", MagicMock())
+        self.registry = MagicMock(**{"list_missing.return_value": frozenset()})
+        monkeypatch.setattr(restoring, "ProjectRegistry", lambda *_: self.registry)
         monkeypatch.setattr(restoring, "lock_project", lambda namespace, _: nullcontext(namespace))
         for module in (executor, history, jobs, planning, site_checks, waiting):
             monkeypatch.setattr(module, "time", cluster.clock)

@@ -49,6 +49,57 @@ def test_failed_migration_prints_the_command_that_restores_the_data_and_the_site
     assert (cluster.contents["db"], cluster.request(HOST)) == (["shop:1", "order"], 200)
 
 
+def test_repeated_failure_also_names_the_copy_from_before_the_first_one(user):
+    first, second = (user.deploy(build_shop(2, job="-crash")) for _ in range(2))
+    assert first.restore_command != second.restore_command
+    assert first.restore_command in second.error.next_step
+
+
+def test_no_command_is_printed_for_a_copy_that_does_not_exist(user, cluster):
+    user.makes_copies = False
+    assert user.deploy(build_shop(2, job="-crash"), kill_after=6).was_killed
+    user.makes_copies = True
+    assert user.deploy(build_shop(2, job="-crash")).restore_command is None
+
+
+def test_undo_of_a_release_does_not_return_to_the_mark_that_its_copy_expects(user, cluster):
+    def read_mark():
+        return cluster.objects["PersistentVolumeClaim"]["db"]["metadata"]["annotations"]["fairlead.dev/data-mark"]
+
+    before = read_mark()
+    user.deploy(build_shop(2, job="-crash"))
+    assert read_mark() != before
+
+
+def test_undo_keeps_the_database_image_of_an_abandoned_release(user, cluster):
+    cluster.seconds_until_kill = 35
+    assert user.deploy(build_shop(2, 17)).was_killed
+    assert cluster.data_images["db"][-1] == "postgres:17"
+    user.restore(Selection(before_release=2))
+    assert user.list_running()["db"] == "postgres:16"
+    user.restore(None)
+    assert user.list_running()["db"] == "postgres:17"
+
+
+@pytest.mark.parametrize(("lost", "image"), [((), "postgres:16"), (("postgres:16",), "postgres:17")])
+def test_database_image_of_a_copy_outlasts_the_record_of_its_release(user, lost, image):
+    point = copy_now(user)
+    for version in range(2, 3 + KEPT_RELEASES):
+        user.deploy(build_shop(version, 17))
+    user.registry.list_missing.return_value = frozenset(lost)
+    result = user.restore(point)
+    assert (user.list_running()["db"], len(result.volume_warnings)) == (image, 1 + len(lost))
+
+
+def test_age_that_now_selects_another_copy_does_not_replace_an_unfinished_restore(user, cluster):
+    before_accident = cluster.now
+    cluster.run_for(60)
+    cluster.contents["db"].append("accident")
+    assert user.restore(Selection(time=before_accident), kill_after=5).was_killed
+    assert user.restore(Selection(time=cluster.now)).was_refused
+    assert cluster.contents["db"] == ["shop:1"]
+
+
 def test_copies_surround_a_migration_and_a_database_upgrade_but_nothing_else(user):
     without_job = {name: spec for name, spec in build_shop(2).items() if name != "migrate"}
     user.deploy(build_shop(2))

@@ -8,12 +8,15 @@ import pytest
 from fairlead_controller.api.views.volume_messages import VolumeMessages
 from fairlead_controller.model.backups import volumes as model
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.plan.operations.copy_placement import choose_urgent_holder
 from fairlead_controller.plan.operations.copy_retention import list_expired_copies
 from fairlead_controller.plan.operations.copy_schedule import list_due_copies
 from fairlead_controller.plan.operations.copy_space import list_surplus_copies
 from fairlead_controller.plan.operations.volume_recovery import choose_recovery
 from fairlead_controller.plan.status.volume_copy_health import assess_copies
 from fairlead_controller.plan.status.volumes_at_risk import list_volumes_at_risk
+from fairlead_controller.volumes.requests import VolumePlanner
+from fairlead_controller.volumes.tenant_scope import TenantVolumes
 from fairlead_testing.planner.world import build_cluster
 from fairlead_wire.protocol.projects import MANAGER, MANAGER_LABEL, CopyPurpose
 
@@ -69,6 +72,18 @@ def test_repeated_failures_keep_the_copy_from_before_the_first_one(week):
     assert [copy.release for copy in copies if copy.release] == [11, 2]
 
 
+@pytest.mark.parametrize("purpose", [CopyPurpose.MANUAL, CopyPurpose.BEFORE_REPLACEMENT])
+def test_copy_after_a_migration_expires_like_an_hourly_one(week, purpose):
+    copies = add(week, NOW + 1, purpose=CopyPurpose.AFTER_CHANGE)
+    migrated = copies[0]
+    copies = add(add(copies, NOW + 2, purpose=purpose), NOW + HOUR)
+    assert (migrated in copies, migrated in add(copies, NOW + 2 * HOUR)) == (True, False)
+
+
+def test_copy_before_a_restore_does_not_expire_the_oldest_day_after_midnight(week):
+    assert set(week) <= set(add(week, NOW + 12 * HOUR + 1, purpose=CopyPurpose.BEFORE_REPLACEMENT))
+
+
 def test_copy_before_a_shrink_stays_for_a_week():
     copies = [larger := build_copy(NOW - HOUR)]
     for hour in range(8 * 24):
@@ -93,6 +108,18 @@ def test_full_node_drops_hourly_copies_first_then_old_days_and_never_the_newest(
     assert list_dropped_hours(copies, SIZE) == []
     assert list_dropped_hours(copies, -SIZE) == [1, 180]
     assert list_dropped_hours(copies, -99 * SIZE) == [1, *range(180, 0, -24), 5]
+
+
+def test_manual_copies_on_a_full_node_replace_each_other(week):
+    manual = [build_copy(NOW + hours * HOUR, purpose=CopyPurpose.MANUAL) for hours in (5, 4, 3, 2, 1)]
+    assert list_dropped_hours([*manual, *week], -3 * SIZE) == [-1, -2, -3, -4]
+
+
+def test_planner_of_a_member_finds_a_node_for_copies_and_knows_outdated_directories():
+    namespace = model.Namespace("shop", "1", 0)
+    inventory = model.VolumeInventory((DB,), misplaced=(DB.claim, "other/db"), namespaces=(namespace,), holders=(A, B))
+    limited = TenantVolumes("shop", {"shop": namespace}).limit_planner(VolumePlanner(None, inventory, "")).inventory
+    assert (choose_urgent_holder(limited, [DB]), limited.misplaced) == ("b", (DB.claim,))
 
 
 def test_history_of_a_large_volume_with_few_changes_needs_little_room(week):

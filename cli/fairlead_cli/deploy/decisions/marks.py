@@ -5,12 +5,15 @@ The history cannot show that, because a restore takes the data back in time, and
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRelease, Releases
+from fairlead_cli.deploy.decisions.releases import CLAIM, DataImages, Observation, ProjectRelease, Releases, is_store
+from fairlead_cli.deploy.decisions.workload_status import get_image
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import get_name, get_pod_template, list_claims
+from fairlead_cli.deploy.translation.writers import list_written_claims
 from fairlead_wire.kubernetes.object_fields import get_annotations
 from fairlead_wire.protocol.projects import MARK_ANNOTATION, RESTORED_ANNOTATION, DataMark
 
@@ -32,13 +35,23 @@ def is_restored(claim: Document) -> bool:
 
 
 def compute_mark(
-    claim: Document, history: Releases, release: ProjectRelease, jobs: Iterable[Document] = ()
+    claim: Document, history: Releases, release: ProjectRelease, stores: DataImages, jobs: Iterable[Document]
 ) -> DataMark:
-    """Return the mark of a claim on which a release runs, and on which these jobs have just completed."""
+    """Return the mark of a claim on which a release and these stores run, and these jobs have just completed."""
     mark = read_mark(claim)
     earlier = mark.jobs if mark else {get_name(job) for item in history.deployed for job in item.jobs}
     recorded = {get_name(job) for item in history.releases for job in item.jobs}
-    return DataMark(identify_release(release), frozenset(recorded.intersection(earlier)).union(map(get_name, jobs)))
+    completed = frozenset(recorded.intersection(earlier)).union(map(get_name, jobs))
+    return DataMark(identify_release(release), completed, frozenset(stores.get(get_name(claim), {}).items()))
+
+
+def map_store_images(release: ProjectRelease, earlier: DataImages) -> DataImages:
+    """Return the images that a release runs on its volumes. A volume without a store keeps its `earlier` ones."""
+    images = defaultdict[str, dict[str, str]](dict)
+    for store in filter(is_store, release.objects):
+        for claim in list_written_claims(store):
+            images[claim][get_name(store)] = get_image(store)
+    return {**earlier, **images}
 
 
 def list_missing_jobs(history: Releases, release: ProjectRelease, observed: Observation) -> list[Document]:

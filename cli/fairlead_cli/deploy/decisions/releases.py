@@ -149,7 +149,7 @@ class Observation:
 
     `live` has the objects with which a release can collide, and the project's pods and Secrets. `accepted` has the
     result of a dry run for each object of the release. `can_hold` is whether the ingress can keep visitors waiting.
-    `tenancy` has the facts of a namespace that belongs to a tenant.
+    `tenancy` has the facts of a namespace that belongs to a tenant. The registry no longer has the `lost_images`.
     """
 
     live: Mapping[ObjectKey, Document]
@@ -157,6 +157,7 @@ class Observation:
     accepted: Mapping[ObjectKey, Document] = field(default_factory=dict)
     can_hold: bool = False
     tenancy: Target = field(default_factory=Target)
+    lost_images: frozenset[str] = frozenset()
 
     def select(self, *kinds: str) -> list[Document]:
         """Return the live objects of these kinds that have the labels of `fairlead deploy`."""

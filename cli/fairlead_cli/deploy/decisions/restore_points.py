@@ -11,6 +11,7 @@ from fairlead_wire.protocol.projects import CopyPurpose
 from fairlead_wire.reasons import Reason
 
 ID_LENGTH = 8
+MAX_CLOCK_SKEW_SECONDS = 300
 MAX_DETOUR_SECONDS = 3600
 """An instant with all volumes is preferred to a newer one with only some, if it is at most this much older."""
 
@@ -36,11 +37,15 @@ RestorePoint = Sequence[StoredVolume]
 
 @dataclass(frozen=True)
 class Selection:
-    """The user's choice: the start of a restore point's ID, a Unix time, or the number of a release."""
+    """The user's choice: the start of a restore point's ID, a Unix time, or the number of a release.
+
+    The copy from before a release is not older than `started_at`. A removed project has used the same numbers.
+    """
 
     point_id: str = ""
     time: float = 0.0
     before_release: int = 0
+    started_at: float = 0.0
 
 
 def group_points(stored: Iterable[StoredVolume]) -> list[RestorePoint]:
@@ -72,6 +77,12 @@ def choose_volumes(
     return list(chosen.values())
 
 
+def list_release_points(points: Sequence[RestorePoint], number: int, started_at: float) -> list[RestorePoint]:
+    """Return the copies from just before the release with this number and start time."""
+    own = (point for point in points if (point[0].purpose, point[0].release) == (CopyPurpose.BEFORE_RELEASE, number))
+    return [point for point in own if point[0].created_at >= started_at - MAX_CLOCK_SKEW_SECONDS]
+
+
 def _choose_point(points: Sequence[RestorePoint], selection: Selection) -> RestorePoint:
     if selection.time:
         wanted = "from that time or earlier"
@@ -80,8 +91,7 @@ def _choose_point(points: Sequence[RestorePoint], selection: Selection) -> Resto
         found = sorted(near, key=len, reverse=True)
     elif selection.before_release:
         wanted = f"from just before release {selection.before_release}"
-        key = CopyPurpose.BEFORE_RELEASE, selection.before_release
-        found = [point for point in points if (point[0].purpose, point[0].release) == key]
+        found = list_release_points(points, selection.before_release, selection.started_at)
     else:
         wanted = f"that the ID {selection.point_id!r} identifies"
         found = [point for point in points if point[0].instant.startswith(selection.point_id)]

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from fairlead_cli.deploy.decisions.marks import find_marked_release, is_restored, list_missing_jobs
+from fairlead_cli.deploy.decisions.marks import find_marked_release, is_restored, list_missing_jobs, read_mark
 from fairlead_cli.deploy.decisions.releases import (
     CLAIM,
     ObjectKey,
@@ -20,11 +20,18 @@ from fairlead_cli.deploy.decisions.stores import find_data_images, keep_store_im
 from fairlead_cli.deploy.translation.findings import Note
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.isolation import POLICY, fit_isolation
-from fairlead_cli.deploy.translation.objects import SERVICE_LABEL, get_label, get_pod_template, is_one_time_service
+from fairlead_cli.deploy.translation.objects import (
+    SERVICE_LABEL,
+    get_label,
+    get_name,
+    get_pod_template,
+    is_one_time_service,
+)
 from fairlead_cli.deploy.translation.sites import get_backend
 from fairlead_cli.deploy.translation.translate import Stages
 from fairlead_wire.errors import Missing
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field
+from fairlead_wire.protocol.projects import DataMark
 
 STORE_KEPT = "store-kept"
 
@@ -46,8 +53,7 @@ def draft_restore(
 
     Data from the middle of an unfinished release needs that release, even with `keeps_release`.
     """
-    claims = observed.select(CLAIM)
-    marked = find_marked_release(history, list(filter(is_restored, claims)) or claims)
+    marked = find_marked_release(history, _list_restored(observed))
     is_needed = marked is not None and (not keeps_release or marked.state is ReleaseState.UNFINISHED)
     target = marked if is_needed else history.current
     if target is None:
@@ -56,9 +62,27 @@ def draft_restore(
     draft, notes = _repeat(history.find_origin(target) if missing else target, history, observed, bool(missing))
     message = "It runs again, because the restored data is from before its last run."
     notes += (Note("migration-missing", get_label(job, SERVICE_LABEL), message) for job in missing)
-    if marked is None and not keeps_release:
-        notes.append(Note("release-unknown", "", "The history does not have the release that wrote this data."))
     return replace(draft, description=f"restore of the volumes, with release {target.number}"), notes
+
+
+def describe_unknown_data(history: Releases, observed: Observation, keeps_release: bool) -> Iterator[str]:
+    """Yield a warning for each part of the release that may not fit the restored data."""
+    claims = _list_restored(observed)
+    if history.current is None:
+        return
+    if not keeps_release and find_marked_release(history, claims) is None:
+        yield f"The release that wrote this data is not in the history. Release {history.current.number} runs instead."
+    written = {claim for names in history.current.stores.values() for claim in names}
+    for claim in (item for item in claims if get_name(item) in written):
+        images = {image for _, image in (read_mark(claim) or DataMark()).stores}
+        if not images or images & observed.lost_images:
+            name = get_name(claim)
+            yield f"The image that wrote volume {name} is unknown or deleted. Another one may refuse or upgrade it."
+
+
+def _list_restored(observed: Observation) -> list[Document]:
+    """Return the restored claims. A release that was interrupted after a restore has marked all claims instead."""
+    return list(filter(is_restored, observed.select(CLAIM))) or observed.select(CLAIM)
 
 
 def _repeat(

@@ -105,19 +105,21 @@ class _Planner:
 
     def _plan_stages(self, stages: Sequence[Sequence[Step]]) -> Iterator[Step]:
         """Yield the steps of the stages. One copy and the mark precede the first irreversible change to data."""
-        risky = [[step.service for step in stage if self._is_risky(step)] for stage in stages]
-        starting = [[step for step in stage if step.kind in WORKLOAD_KINDS] for stage in stages]
-        first = next((index for found in (risky, starting) for index, items in enumerate(found) if items), None)
-        claims = [item for item in self._observed.select(CLAIM) if get_field(item, "spec", "volumeName")]
-        for index, stage in enumerate(stages):
-            if index == first:
-                if risky[index] and claims:
-                    details = f"before {', '.join(risky[index])}"
-                    yield Step(Action.COPY, service=risky[index][0], details=details, documents=claims)
+        starting = (stage for stage in stages if any(step.kind in WORKLOAD_KINDS for step in stage))
+        first = next((stage for stage in stages if any(map(self._is_risky, stage))), next(starting, None))
+        for stage in stages:
+            if stage is first:
+                yield from self._plan_copy(stage)
                 yield Step(Action.MARK)
             yield from self._plan_stage(stage)
             if jobs := [step.documents[0] for step in stage if runs_job(step)]:
                 yield Step(Action.MARK, documents=jobs)
+
+    def _plan_copy(self, stage: Sequence[Step]) -> Iterator[Step]:
+        services = [step.service for step in stage if self._is_risky(step)]
+        claims = [item for item in self._observed.select(CLAIM) if get_field(item, "spec", "volumeName")]
+        if services and claims:
+            yield Step(Action.COPY, service=services[0], details=f"before {', '.join(services)}", documents=claims)
 
     def _is_risky(self, step: Step) -> bool:
         is_upgrade = step.kind == "Deployment" and step.is_change and self._upgrades_data(step.documents[0])

@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 
-from fairlead_cli.deploy.decisions.marks import find_marked_release, is_restored
+from fairlead_cli.deploy.decisions.marks import is_restored, read_mark
 from fairlead_cli.deploy.decisions.releases import (
     CLAIM,
     DataImages,
@@ -34,6 +34,7 @@ from fairlead_cli.deploy.translation.objects import (
     to_object_name,
 )
 from fairlead_cli.deploy.translation.writers import list_written_claims, map_writers
+from fairlead_wire.protocol.projects import DataMark
 
 _VERSION = re.compile(r":(?!(?=[0-9]*[a-f])[0-9a-f]{7,}(?:[_-]|$))[a-z]{0,3}([0-9]{1,9}(?:\.[0-9]{1,9})*)[^/:]*$")
 """The version at the start of a tag. A commit's hash is not a version."""
@@ -46,7 +47,7 @@ def find_data_images(history: Releases, observed: Observation) -> DataImages:
         images |= release.data_images
         if release is history.current:
             _add_images(images, release, set(map(_identify, release.objects)))
-    images |= _find_restored_images(history, observed)
+    images |= _find_restored_images(observed)
     pods = observed.select("Pod")
     started = {_identify(item) for item in observed.select("Deployment") if has_started(item, pods, observed.now)}
     for release in history.active:
@@ -54,18 +55,13 @@ def find_data_images(history: Releases, observed: Observation) -> DataImages:
     return {claim: entries for claim, entries in images.items() if entries and (CLAIM, claim) in observed.live}
 
 
-def _find_restored_images(history: Releases, observed: Observation) -> DataImages:
+def _find_restored_images(observed: Observation) -> DataImages:
     """Return the images that have written the restored volumes on which no service has been able to start since."""
     running = (item for item in observed.select("Deployment") if item["spec"]["replicas"])
     in_use = {claim for item in running for claim in list_written_claims(item)}
-    images: dict[str, Mapping[str, str]] = {}
-    for claim in (item for item in observed.select(CLAIM) if is_restored(item) and get_name(item) not in in_use):
-        if release := find_marked_release(history, [claim]):
-            stores = (
-                item for item in release.objects if is_store(item) and get_name(claim) in list_written_claims(item)
-            )
-            images[get_name(claim)] = {get_name(item): get_image(item) for item in stores}
-    return images
+    restored = (item for item in observed.select(CLAIM) if is_restored(item) and get_name(item) not in in_use)
+    images = {get_name(claim): dict((read_mark(claim) or DataMark()).stores) for claim in restored}
+    return {name: found for name, found in images.items() if found and observed.lost_images.isdisjoint(found.values())}
 
 
 def _add_images(images: dict[str, Mapping[str, str]], release: ProjectRelease, started: Set[tuple[str, str]]) -> None:

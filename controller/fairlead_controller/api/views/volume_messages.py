@@ -131,6 +131,7 @@ class VolumeMessages:
             uses_copy=bool(operation.holder),
             captured=attempt.is_captured or (operation.action is VolumeAction.BACKUP and operation.backup is not None),
             data_mark=operation.mark,
+            release=operation.release,
         )
         if self.is_for_member:
             _hide_details(message, operation)

@@ -114,7 +114,7 @@ class Volume:
         if MARK_ANNOTATION not in annotations:
             return ""
         mark = DataMark.parse(annotations[MARK_ANNOTATION])
-        return str(replace(mark, release="") if RESTORED_ANNOTATION in annotations else mark)
+        return str(DataMark(jobs=mark.jobs) if RESTORED_ANNOTATION in annotations else mark)
 
 
 class BackupMethod(StrEnum):

@@ -7,6 +7,7 @@ from math import inf
 
 from fairlead_controller.model.backups.volumes import (
     Volume,
+    VolumeBackup,
     VolumeInventory,
     VolumeRepository,
 )
@@ -43,11 +44,7 @@ def judge_repository(
         return CopyUse.NEEDED
     current = find_current_repository(inventory, [volume])
     if current and _is_superseded(inventory, record, current, now):
-        # `copy_space` drops a repository's history, but never its last copy.
-        last, *older = record.backups or current.backups[:1]
-        is_short = any(item.name == record.holder and item.room_bytes < last.disk_bytes for item in inventory.holders)
-        is_needless = is_short and not older and not is_much_smaller(current.backups[0], last)
-        return CopyUse.REPLACED if is_needless else CopyUse.UNUSED
+        return CopyUse.REPLACED if _is_in_the_way(inventory, record, current.backups[0]) else CopyUse.UNUSED
     return CopyUse.NEEDED if _needs_copies(cluster, inventory, volume) else CopyUse.UNUSED
 
 
@@ -71,6 +68,13 @@ def may_have_only_copies(inventory: VolumeInventory, holder: str) -> bool:
     return is_unlisted and any(
         item.node not in ("", holder) and _is_lost(inventory, item) for item in inventory.volumes
     )
+
+
+def _is_in_the_way(inventory: VolumeInventory, record: VolumeRepository, newer: VolumeBackup) -> bool:
+    """Return whether a full node has only the last copy of a replaced repository, which `copy_space` never drops."""
+    last, *older = record.backups or (newer,)
+    is_short = any(item.name == record.holder and item.room_bytes < last.disk_bytes for item in inventory.holders)
+    return is_short and not older and not is_much_smaller(newer, last)
 
 
 def _is_lost(inventory: VolumeInventory, volume: Volume) -> bool:

@@ -36,6 +36,7 @@ def list_expired_copies(copies: Sequence[VolumeBackup], count: int) -> list[Volu
     retained = {
         *list_essential_copies(copies),
         *list_newest(by_purpose[CopyPurpose.SCHEDULED], count),
+        *_list_after_changes(copies, count),
         *_list_daily(copies),
         *list_newest(by_purpose[CopyPurpose.MANUAL], KEPT_REQUESTS),
         *(copy for copy in replaced if _is_recent(copy, copies)),
@@ -53,10 +54,17 @@ def list_essential_copies(copies: Sequence[VolumeBackup]) -> list[VolumeBackup]:
 
 def rank_copy(copy: VolumeBackup, copies: Sequence[VolumeBackup]) -> tuple[int, float]:
     """Return the value of one of a volume's copies. A full node drops the lowest first."""
-    is_requested = copy.purpose not in (CopyPurpose.SCHEDULED, CopyPurpose.AFTER_CHANGE)
-    if is_requested and _is_recent(copy, copies):
-        return 2, copy.created_at
-    return int(copy in _list_daily(copies)), copy.created_at
+    is_newest = copy is next(item for item in copies if item.purpose is copy.purpose)
+    undoes_change = copy.purpose is CopyPurpose.BEFORE_RELEASE or (
+        is_newest and copy.purpose is CopyPurpose.BEFORE_REPLACEMENT
+    )
+    reasons = (
+        copy.purpose is CopyPurpose.SCHEDULED,
+        is_newest and copy.purpose is CopyPurpose.MANUAL,
+        copy in _list_daily(copies),
+        undoes_change and _is_recent(copy, copies),
+    )
+    return max((rank for rank, applies in enumerate(reasons, 1) if applies), default=0), copy.created_at
 
 
 def _list_good(copies: Sequence[VolumeBackup]) -> list[VolumeBackup]:
@@ -64,7 +72,18 @@ def _list_good(copies: Sequence[VolumeBackup]) -> list[VolumeBackup]:
 
 
 def _list_daily(copies: Sequence[VolumeBackup]) -> list[VolumeBackup]:
-    return list_first_of_periods(_list_good(copies), get_day, KEPT_DAYS)
+    """Return the first copy of each day. The copy that precedes a restore must not expire the one to restore."""
+    good = [copy for copy in _list_good(copies) if copy.purpose is not CopyPurpose.BEFORE_REPLACEMENT]
+    return list_first_of_periods(good, get_day, KEPT_DAYS)
+
+
+def _list_after_changes(copies: Sequence[VolumeBackup], count: int) -> list[VolumeBackup]:
+    """Return the copies from after the latest changes. They expire like the scheduled copies of their time."""
+    scheduled = [
+        index for index, copy in enumerate(copies) if copy.purpose is CopyPurpose.SCHEDULED and copy.verified_at
+    ]
+    recent = copies[: scheduled[count - 1]] if len(scheduled) >= count else copies
+    return list_newest([copy for copy in recent if copy.purpose is CopyPurpose.AFTER_CHANGE], KEPT_RELEASES)
 
 
 def _is_recent(copy: VolumeBackup, copies: Sequence[VolumeBackup]) -> bool:

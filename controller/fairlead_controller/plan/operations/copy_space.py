@@ -28,12 +28,9 @@ def list_surplus_copies(
 ) -> dict[str, list[VolumeBackup]]:
     """Return the least valuable copies whose space the next copies need, by repository."""
     records = [item for item in inventory.repositories if item.holder == holder.name and item.backups]
-    sizes = (*(item.used_bytes for item in inventory.directories), *(item.backups[0].disk_bytes for item in records))
-    if holder.room_bytes >= CONCURRENT_COPIES * max(sizes, default=0):
-        return {}
     busy = {item.repository for item in inventory.operations if item.is_running}
-    if any(record.needs_cleanup and record.path not in busy for record in records):
-        return {}  # The free space does not show the last deletions yet.
+    if not _may_be_short(inventory, holder, records, busy):
+        return {}
     instants = _list_droppable(inventory, records, busy)
     # No history is dropped for a volume that would not fit anyway.
     attainable_bytes = holder.room_bytes + sum(map(_measure_instant, instants))
@@ -46,6 +43,15 @@ def list_surplus_copies(
             for record, copy in instant:
                 surplus[record.path].append(copy)
     return dict(surplus)
+
+
+def _may_be_short(
+    inventory: VolumeInventory, holder: CopyHolder, records: Sequence[VolumeRepository], busy: set[str]
+) -> bool:
+    """Return whether a node may lack room. Until a prune, its free space does not show the last deletions."""
+    sizes = (*(item.used_bytes for item in inventory.directories), *(item.backups[0].disk_bytes for item in records))
+    awaits_prune = any(record.needs_cleanup and record.path not in busy for record in records)
+    return holder.room_bytes < CONCURRENT_COPIES * max(sizes, default=0) and not awaits_prune
 
 
 def _list_droppable(inventory: VolumeInventory, records: Sequence[VolumeRepository], busy: set[str]) -> list[_Instant]:

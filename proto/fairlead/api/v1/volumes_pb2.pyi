@@ -145,6 +145,7 @@ class VolumeOperation(_message.Message):
     USES_COPY_FIELD_NUMBER: _builtins.int
     CAPTURED_FIELD_NUMBER: _builtins.int
     DATA_MARK_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID for `WatchVolumeOperations`. Empty if the operation has not been started."""
     claim: _builtins.str
@@ -181,6 +182,8 @@ class VolumeOperation(_message.Message):
     """Whether later writes cannot reach the new backup. For a copy before a release, this precedes the upload."""
     data_mark: _builtins.str
     """For a restore or an undo in a project, the annotation `fairlead.dev/data-mark` that the PVC receives."""
+    release: _builtins.int
+    """The number of the project's release that has requested the copy, or 0."""
     @_builtins.property
     def backup(self) -> Global___VolumeBackup:
         """The backup that is restored or was created, if any."""
@@ -222,10 +225,11 @@ class VolumeOperation(_message.Message):
         uses_copy: _builtins.bool = ...,
         captured: _builtins.bool = ...,
         data_mark: _builtins.str = ...,
+        release: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "create_time", b"create_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "captured", b"captured", "claim", b"claim", "create_time", b"create_time", "data_mark", b"data_mark", "error", b"error", "id", b"id", "keeps_previous", b"keeps_previous", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "uses_copy", b"uses_copy", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "backup", b"backup", "captured", b"captured", "claim", b"claim", "create_time", b"create_time", "data_mark", b"data_mark", "error", b"error", "id", b"id", "keeps_previous", b"keeps_previous", "lost_file_count", b"lost_file_count", "lost_files", b"lost_files", "node", b"node", "phase", b"phase", "previous_node", b"previous_node", "previous_path", b"previous_path", "release", b"release", "restarted_pods", b"restarted_pods", "running", b"running", "transferred_bytes", b"transferred_bytes", "uses_copy", b"uses_copy", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
