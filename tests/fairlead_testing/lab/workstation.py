@@ -20,7 +20,7 @@ from fairlead_cli.lab import down, product_cli, ssh_servers
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab
 from fairlead_cli.system.shipped_files import POD, ROOT
-from fairlead_testing.lab.server_disks import create_disk, remove_disk
+from fairlead_testing.lab.server_disks import DISK_MEBIBYTES, create_disk, remove_disk
 from fairlead_testing.lab.systemd_servers import create_servers, run_on_server
 
 PASSWORD = "it's a $ecret \\n"
@@ -149,9 +149,9 @@ def grant_ssh_access(home, lab, has_jump_host=True):
         run_on_server(node, "echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin; sed -i '1i echo Welcome' ~admin/.bashrc")
 
 
-def _prepare(home, lab, provide_fairlead, has_jump_host):
+def _prepare(home, lab, provide_fairlead, has_jump_host, disk_mebibytes):
     for node in lab.nodes:
-        create_disk(lab, node)
+        create_disk(lab, node, disk_mebibytes)
     create_servers(lab)
     provide_fairlead(home)
     grant_ssh_access(home, lab, has_jump_host)
@@ -162,7 +162,11 @@ def _prepare(home, lab, provide_fairlead, has_jump_host):
 
 @contextmanager
 def open_workstation(
-    lab: Lab, provide_fairlead=provide_wheel_and_bundle, create_networks=lambda lab: None, has_jump_host=True
+    lab: Lab,
+    provide_fairlead=provide_wheel_and_bundle,
+    create_networks=lambda lab: None,
+    has_jump_host=True,
+    disk_mebibytes=DISK_MEBIBYTES,
 ):
     """Create the user and the servers. The last server is the jump host. FAIRLEAD_KEEP_LABS keeps and reuses both."""
     keep = bool(os.environ.get("FAIRLEAD_KEEP_LABS"))
@@ -175,7 +179,7 @@ def open_workstation(
             run_as_root("useradd", "--user-group", "--no-create-home", "--shell=/bin/sh", f"--home-dir={home}", name)
             shutil.chown(home, name, name)
             create_networks(lab)
-            _prepare(home, lab, provide_fairlead, has_jump_host)
+            _prepare(home, lab, provide_fairlead, has_jump_host, disk_mebibytes)
         yield Workstation(home, name)
     finally:
         if not keep:

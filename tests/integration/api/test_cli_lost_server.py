@@ -62,6 +62,7 @@ class Sites(FakeKubernetes):
         self.statuses = {}
         self.requested = []
         self.deleted = []
+        self.fitted = []
 
     def get(self, path, patience=0):
         return self.read(path)
@@ -89,6 +90,7 @@ def cluster_sites(monkeypatch):
     monkeypatch.setattr(site_checks, "_request", api.respond)
     monkeypatch.setattr(site_checks, "ERROR_SECONDS", 0)
     monkeypatch.setattr(sites, "POLL_SECONDS", 0)
+    monkeypatch.setattr(sites, "fit_project", lambda _, project, __: api.fitted.append(project))
     return api
 
 
@@ -282,7 +284,9 @@ def test_crashing_pod_is_replaced_and_awaited_with_its_cause(world, lose, restor
 
 
 @pytest.mark.parametrize("step", ["follow_operations", "read_outcome"])
-def test_run_after_ctrl_c_knows_the_restored_namespaces(world, lose, restore, fairlead, monkeypatch, step):
+def test_run_after_ctrl_c_knows_the_restored_namespaces(
+    world, lose, restore, fairlead, cluster_sites, monkeypatch, step
+):
     lose("lab-2")
     with monkeypatch.context() as patch:
         owner = volume_changes if step == "follow_operations" else observations
@@ -291,9 +295,14 @@ def test_run_after_ctrl_c_knows_the_restored_namespaces(world, lose, restore, fa
     assert (result.code, "`fairlead restore --lost lab-2 --yes`" in result.err) == (130, True), result
     assert fairlead("volume", "ls", "--wait").code == 0
     mark_restored(world)
-    resumed = []
-    monkeypatch.setattr(sites, "restart_delayed_pods", lambda _, outcome: resumed.extend(outcome.restored_namespaces))
-    assert (restore("-y").code, resumed, len(world.list_operations())) == (0, ["shop"], 1)
+    assert (restore("-y").code, cluster_sites.fitted, len(world.list_operations())) == (0, ["shop"], 1)
+
+
+def test_failed_migration_is_reported_and_stops_no_other_project(monkeypatch):
+    fit = Mock(side_effect=[Refused("Job migrate has failed.", ""), None])
+    monkeypatch.setattr(sites, "fit_project", fit)
+    [failure] = sites.fit_restored_projects(Mock(), RestoreOutcome({"blog", "shop"}))
+    assert ("blog" in failure, fit.call_count) == (True, 2)
 
 
 def test_run_after_a_second_failure_restores_the_volume(world, lose, restore):

@@ -1,4 +1,4 @@
-"""Waits for the pods of a cluster that has lost a server, and requests each of its sites as a visitor does."""
+"""Lets the projects of a cluster that has lost a server start, and requests each site as a visitor does."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from fairlead_cli.bringup.processes import raise_if_interrupted
 from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.bringup.wait import STALL_TIMEOUT_SECONDS
 from fairlead_cli.deploy.planning import list_hostnames
+from fairlead_cli.deploy.restoring import fit_project
 from fairlead_cli.deploy.session import Namespace, Session, open_session
 from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult
 from fairlead_cli.deploy.translation.inputs import Document
@@ -25,6 +26,7 @@ from fairlead_cli.recovery import site_return
 from fairlead_cli.recovery.site_return import RestoreOutcome
 from fairlead_wire.applications.reading import read_objects
 from fairlead_wire.applications.summary import summarize_applications
+from fairlead_wire.errors import FairleadError, Unreachable
 from fairlead_wire.protocol.applications import ApplicationReport, SummaryRequest
 
 POLL_SECONDS = 2.0
@@ -57,6 +59,19 @@ def restart_delayed_pods(session: Session, outcome: RestoreOutcome) -> None:
     pods = Namespace(session.api, "").list_objects("Pod", "") if outcome.restored_namespaces else []
     for pod in site_return.list_delayed_pods(pods, outcome.restored_namespaces):
         Namespace(session.api, pod["metadata"]["namespace"]).delete("Pod", pod["metadata"]["name"])
+
+
+def fit_restored_projects(session: Session, outcome: RestoreOutcome) -> list[str]:
+    """Run the migrations that the restored projects are missing, and return the failures. A failure stops no other."""
+    failures = []
+    for project in sorted(outcome.restored_namespaces):
+        try:
+            fit_project(session, project, STALL_TIMEOUT_SECONDS)
+        except Unreachable:
+            raise
+        except FairleadError as error:
+            failures.append(f"The release of project {project} does not run on its restored volumes. {error}")
+    return failures
 
 
 def wait_for_workloads(session: Session, outcome: RestoreOutcome, report: ReportStatus) -> list[str]:

@@ -23,7 +23,6 @@ from fairlead_cli.commands.lost_server.observations import Observer
 from fairlead_cli.commands.lost_server.options import SPEC_FILE, RestoreOptions
 from fairlead_cli.commands.lost_server.preview import Preview
 from fairlead_cli.commands.volume_changes import restore_missing_volumes
-from fairlead_cli.deploy.session import Session
 from fairlead_cli.framework.operation import EXIT_INTERRUPTED
 from fairlead_cli.framework.output import exit_with_preview, print_result
 from fairlead_cli.framework.prompts import can_prompt
@@ -134,19 +133,17 @@ class ServerRestore:
         self._wait(f"{self.options.lost} is removed", try_to_forget)
 
     def _restore_projects(self) -> str:
-        """Restore the missing volumes, and let their pods start. Return why some volumes remain missing, or ""."""
-        problem = self._restore_volumes()
+        """Restore the missing volumes, and let their projects start. Return what has failed, or ""."""
+        problems = [self._restore_volumes()]
         self._outcome = self.observer.read_outcome()
+        if unnamed := sorted(claim for claim in self._outcome.missing_claims if claim not in problems[0]):
+            lost = self.options.lost
+            problems.append(f"These volumes were not restored, and are only on {lost}: {', '.join(unnamed)}.")
         if self._outcome.restored_namespaces:
             with sites.connect_to_cluster(self.run, self._access) as session:
-                self._resume_restored_projects(session)
-        if unnamed := sorted(claim for claim in self._outcome.missing_claims if claim not in problem):
-            problem += f"\nThese volumes were not restored, and are only on {self.options.lost}: {', '.join(unnamed)}."
-        return problem.strip()
-
-    def _resume_restored_projects(self, session: Session) -> None:
-        """Prepare the namespaces in `restored_namespaces` to run with their restored data. Every run repeats this."""
-        sites.restart_delayed_pods(session, self._outcome)
+                sites.restart_delayed_pods(session, self._outcome)
+                problems += sites.fit_restored_projects(session, self._outcome)
+        return "\n".join(filter(None, problems))
 
     def _restore_volumes(self, may_repeat: bool = True) -> str:
         """Restore the missing volumes, and return why some remain missing, or ""."""
