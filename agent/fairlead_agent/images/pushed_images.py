@@ -28,7 +28,7 @@ from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_agent.timeouts import scale_timeout, timeout_unless_overloaded
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.names import parse_image_name
-from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
+from fairlead_wire.protocol.usage import SPARE_IMAGE_RESERVE
 
 UNUSED_RETENTION_SECONDS = 3600.0
 """A download for an image that was just pushed can precede the list that names the image."""
@@ -118,8 +118,7 @@ class PushedImageKeeper:
         size = sum(missing.values())
         if missing and not await asyncio.to_thread(lambda: storage.make_room(size, list_replaceable(image.digest))):
             raise HostFailure(
-                f"Docker's disk would be over {MAX_SPARE_IMAGE_DISK_USAGE:.0%} full "
-                "(see `docker system df` on the node)"
+                f"Docker's disk would not keep {SPARE_IMAGE_RESERVE} free (see `docker system df` on the node)"
             )
         for digest, blob_size in missing.items():
             async with self._get_lock(digest):

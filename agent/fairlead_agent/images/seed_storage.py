@@ -16,6 +16,7 @@ from fairlead_agent.images.seed_listings import SeedListings
 from fairlead_agent.runtime.port import RuntimeFailure
 from fairlead_agent.runtime.user_port import EngineRequest
 from fairlead_wire.images.layout import ALGORITHM, DATA, LINK, MANIFESTS, StorageLayout, is_digest
+from fairlead_wire.protocol.disk_margin import bound_disk_bytes
 from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
 
 
@@ -48,9 +49,9 @@ class SeedStorage:
         return is_linked and path.is_file() and path.stat().st_size == size
 
     def measure_used_fraction(self, added_bytes: int) -> float:
-        """Return the used fraction of the volume's disk after a download of this size."""
+        """Return the used fraction of the volume's disk after a download of this size, as the reserve counts it."""
         usage = shutil.disk_usage(self.layout.root)
-        return 1 - (usage.free - added_bytes) / usage.total
+        return 1 - (usage.free - added_bytes) / bound_disk_bytes(usage.total)
 
     def make_room(self, size: int, older_digests: Iterable[str]) -> bool:
         """Return whether a download of this size may start, after deleting as few of the older images as necessary.

@@ -17,7 +17,10 @@ MAX_SPARE_IMAGE_DISK_USAGE = 0.80
 """The used fraction of Docker's disk from which an agent pulls no spare images.
 
 The kubelet's image garbage collection frees space down to this fraction. Pulling above it would undo that work.
+Like the kubelet's thresholds, the fraction counts at most `MAX_COUNTED_BYTES` of the disk.
 """
+SPARE_IMAGE_RESERVE = "20% or 20 GiB"
+"""The free space that results from that fraction, for messages. Either amount is enough."""
 BOOT_HISTORY_SECONDS = 86_400
 MAX_UNPLANNED_BOOTS = 100
 MAX_READING_DIFFERENCE = 0.01

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
+
+import pytest
 
 from fairlead.agent.v1 import images_pb2
 from fairlead_agent.images.fetching import ImageFetcher
 from fairlead_agent.images.garbage_collector import ImageGarbageCollector
 from fairlead_agent.images.gc_policy import RETENTION_SECONDS
+from fairlead_agent.images.seed_storage import SeedStorage
 from fairlead_agent.images.sources import ImageSourcesCache
 from fairlead_agent.images.spare_images import SpareImageKeeper
 from fairlead_agent.machine.view import PersistentState
 from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_testing.agent.fake_runtime import FakeRuntime
+from fairlead_wire.images.layout import StorageLayout
 from fairlead_wire.protocol.usage import MAX_SPARE_IMAGE_DISK_USAGE
 
 REGISTRY, REPOSITORY = "192.0.2.1:7072", "docker.io/fairlead/controller"
@@ -77,6 +81,12 @@ async def test_restic_is_pulled_however_full_the_disk_is(tmp_path: Path) -> None
     fetch = AsyncMock()
     await SpareImageKeeper(holder.sources, tmp_path, fetch, lambda: 0.99).sync()
     fetch.assert_awaited_once_with(restic)
+
+
+@pytest.mark.parametrize(("total", "free", "has_room"), [(200, 36, True), (200, 20, False), (50, 9, False)])
+def test_large_disk_keeps_a_bounded_reserve_for_pushed_images(tmp_path, monkeypatch, total, free, has_room) -> None:
+    monkeypatch.setattr("shutil.disk_usage", lambda _: Mock(total=total << 30, free=free << 30))
+    assert SeedStorage(StorageLayout(tmp_path)).make_room(1 << 30, ()) == has_room
 
 
 async def test_rebuilt_controller_replaces_the_spare_image(tmp_path: Path) -> None:

@@ -22,7 +22,8 @@ from fairlead_controller.plan.status.facts import ClusterFacts, FleetFacts
 from fairlead_wire.images.build_tags import has_build_tag
 from fairlead_wire.images.references import to_familiar_name
 from fairlead_wire.images.versions import format_version_options
-from fairlead_wire.protocol.usage import DOCKER, MAX_SPARE_IMAGE_DISK_USAGE
+from fairlead_wire.protocol.disk_margin import bound_disk_bytes
+from fairlead_wire.protocol.usage import DOCKER, MAX_SPARE_IMAGE_DISK_USAGE, SPARE_IMAGE_RESERVE
 
 # The subjects of the warnings.
 TAKEOVER_IMAGE = "takeover-image"
@@ -131,13 +132,13 @@ def _build_controller_image_warning(missing: MissingControllerImage) -> Concern:
     image = to_familiar_name(missing.reference)
     reason = f"{node.name} cannot take over from the controller, because {image} is missing."
     disks = [disk for disk in (usage.disks if usage else ()) if disk.purpose == DOCKER and disk.total_bytes]
-    used_fraction = max((1 - disk.free_bytes / disk.total_bytes for disk in disks), default=0.0)
-    limit = f"under {MAX_SPARE_IMAGE_DISK_USAGE:.0%} full"
+    used_fraction = max((1 - disk.free_bytes / bound_disk_bytes(disk.total_bytes) for disk in disks), default=0.0)
+    condition = f"The agent pulls the image only if Docker's disk has {SPARE_IMAGE_RESERVE} free"
     if missing.is_served and used_fraction >= MAX_SPARE_IMAGE_DISK_USAGE:
-        cause = f"Docker's disk is {used_fraction:.0%} full. The agent pulls the image only if the disk is {limit}."
+        cause = f"{condition}. The disk has less."
         remedy = f"Free up disk space on {node.name} (see `docker system df`)."
     elif missing.is_served:
-        cause = f"The agent pulls the image only if Docker's disk is {limit} and the node policy allows it."
+        cause = f"{condition}, and if the node policy allows it."
         remedy = f"Run `docker logs fairlead-agent` on {node.name} to see the cause."
     else:
         cause = f"The fleet's registry does not have the image for {node.platform}."
