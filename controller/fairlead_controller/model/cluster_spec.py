@@ -93,6 +93,12 @@ class ClusterConfig(SpecSection):
     charts: tuple[ReleaseEntry, ...] = Field(default=(), exclude_if=lambda value: not value)
 
     @property
+    def disables_volume_copies(self) -> bool:
+        """Whether the spec has `volumeCopies: false`."""
+        section = self.backups and self.backups.volume_copies
+        return section is not None and not section.enabled
+
+    @property
     def tenant_namespaces(self) -> dict[str, str]:
         """The name of the tenant for each namespace that a tenant owns."""
         return {

@@ -64,6 +64,7 @@ class Edition(IntEnum):
     VERSION_0_7 = 20
     """The ingress can keep visitors waiting while a release replaces a site's only pod.
 
+    The directory of a deleted local volume stays until its final copy is verified.
     Traefik closes idle connections before applications do. A tenant's NetworkPolicies let a Compose project's
     `networks` isolate its services. The kubelet's default disk thresholds have an upper bound.
     """

@@ -34,7 +34,7 @@ from fairlead_controller.model.backups.volumes import (
     VolumePhase,
     recall_resets,
 )
-from fairlead_controller.model.cluster_state import Cluster, ClusterState
+from fairlead_controller.model.cluster_state import Cluster, ClusterPhase, ClusterState
 from fairlead_controller.model.node import Node
 from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations import volume_schedule
@@ -55,6 +55,7 @@ from fairlead_controller.volumes.conflicts import check_not_changing, check_plan
 from fairlead_controller.volumes.copy_cleanup import CopyCleaner
 from fairlead_controller.volumes.driver import OperationDriver, fail_all, read_running_group
 from fairlead_controller.volumes.due import plan_due_backups, plan_due_copies
+from fairlead_controller.volumes.final_copies import FinalCopier
 from fairlead_controller.volumes.holders import CopyHolders, OpenNodeBucket
 from fairlead_controller.volumes.requests import VolumePlanner
 from fairlead_controller.volumes.tenant_limits import check_backups_cancelable, check_request_allowed
@@ -87,6 +88,7 @@ class VolumeManager:
         self._described_holders: dict[str, tuple[CopyHolder, ...]] = {}
         self._listings: dict[str, VolumeInventory] = {}
         self._surveys: dict[str, survey.Survey] = {}
+        self._final_copiers: dict[str, FinalCopier] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._usage = VolumeUsageMonitor(deps)
@@ -164,6 +166,7 @@ class VolumeManager:
             if needs_bucket and self._catalog:
                 errors.append(error)
         self._listings[cluster] = listing
+        self.get_final_copier(cluster).remember(listing)
         await self._scan_holders(access.state)
         await self._deps.store.read(
             lambda stored: check_effects(stored, access.state.cluster, Effect(Request.LIST_VOLUMES))
@@ -213,6 +216,12 @@ class VolumeManager:
         if self._catalog is None or self._catalog.bucket is not bucket:
             self._catalog = VolumeCatalog(bucket)
         return self._catalog
+
+    def get_final_copier(self, cluster: str) -> FinalCopier:
+        """Return the handler of a cluster's deleted volumes."""
+        list_current = partial(self._open_planner_for_deletion, cluster)
+        copier = FinalCopier(self._deps, list_current, self.require_catalog, self.lock_repository, self.grants)
+        return self._final_copiers.setdefault(cluster, copier)
 
     def interrupt_cleanup(self, path: str) -> None:
         """Stop a repository's running prune, which can hold its lock for hours."""
@@ -323,12 +332,14 @@ class VolumeManager:
             for name in self._listings.keys() - {cluster.name for cluster in clusters}:
                 del self._listings[name]
                 self._surveys.pop(name, None)
+                self._final_copiers.pop(name, None)
                 self._described_holders.pop(name, None)
             self._usage.keep_only({cluster.name for cluster in clusters})
             for name in (cluster.name for cluster in clusters):
                 self._ensure_task(f"back up the volumes of cluster {name}", partial(self._visit, name, self._run_round))
                 self._ensure_task(f"survey the disks of cluster {name}", partial(self._visit, name, self._survey_disks))
                 self._ensure_task(f"measure the volumes of cluster {name}", partial(self._visit, name, self.measure))
+                self._ensure_task(f"copy the deleted volumes of {name}", partial(self._visit, name, self._copy_deleted))
             self._ensure_task("prune volume backups", self._clean_repositories)
             self._ensure_task("prune volume copies", self._clean_copies)
             await asyncio.sleep(ROUND_SECONDS)
@@ -451,6 +462,21 @@ class VolumeManager:
         self._surveys[name] = findings
         return bool(findings.recoveries) or findings.interval == 0
 
+    async def _copy_deleted(self, cluster: Cluster) -> None:
+        if cluster.phase is ClusterPhase.ACTIVE:
+            with suppress(FairleadError):  # the next round tries again
+                access = await ClusterAccess.open(self._deps, cluster.name)
+                await self.get_final_copier(cluster.name).run_round(access, await self.get_inventory(cluster.name))
+
+    async def _open_planner_for_deletion(self, cluster: str) -> VolumePlanner:
+        """Return a planner with a fresh inventory. Raises `FairleadError` if a restore forbids deleting data now."""
+        planner = await self.open_planner(cluster, needs_bucket=False)
+        check_nodes_adopted(Request.DELETE_BACKUPS, planner.access.state)
+        await self._deps.store.read(
+            lambda stored: check_effects(stored, planner.access.state.cluster, Effect(Request.DELETE_BACKUPS))
+        )
+        return planner
+
     async def _clean_repositories(self) -> None:
         with suppress(FairleadError):  # the bucket's errors have their own warning
             catalog = await self.require_catalog()
@@ -461,12 +487,7 @@ class VolumeManager:
 
         async def list_current(cluster: str) -> VolumeInventory:
             await self._holders.scan(0)  # The copy that replaces another one must still exist.
-            planner = await self.open_planner(cluster, needs_bucket=False)
-            check_nodes_adopted(Request.DELETE_BACKUPS, planner.access.state)
-            await self._deps.store.read(
-                lambda stored: check_effects(stored, planner.access.state.cluster, Effect(Request.DELETE_BACKUPS))
-            )
-            return planner.inventory
+            return (await self._open_planner_for_deletion(cluster)).inventory
 
         for catalog in self._holders.list_available_catalogs():
             await self._cleaner.run_round(catalog, "", self._deps.clock.now())

@@ -85,10 +85,10 @@ class ResticRepository:
         """Create a snapshot that may be inconsistent. `close` deletes it, unless `keep_snapshot` is called."""
         return (await self.run_pass(node, volume, parent, PassOptions(is_final=False))).backup
 
-    async def prepare(self, node: str, volume: Volume) -> VolumeRepository:
+    async def prepare(self, node: str, volume: Volume, copy: str = "") -> VolumeRepository:
         """Check that a volume's directory exists, create the repository if it is new, and return its record."""
         self.access.require_node(node)
-        if not await self.access.has_directory(node, volume):
+        if not await self.access.has_directory(node, volume, copy):
             raise Refused(
                 f"The directory {volume.path} does not exist on {node}.",
                 f"Mount its disk, or run `fairlead volume restore {volume.claim}`.",

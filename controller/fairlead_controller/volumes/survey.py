@@ -107,7 +107,9 @@ async def survey_disks(planner: VolumePlanner) -> Survey:
 async def _survey_volume(planner: VolumePlanner, volume: Volume, copies: Sequence[VolumeCopy], survey: Survey) -> None:
     """Add the findings about one volume's copies to a survey."""
     for copy in _list_unexplained(copies, survey.changes):
-        survey.recoveries.append(await _build_recovery(planner, volume, copy))
+        # The claim can have been deleted since its listing. Otherwise, the next survey records the copy.
+        if abs(copy.deleted_at - survey.listed_at) > FOLLOW_UP_SECONDS / 2:
+            survey.recoveries.append(await _build_recovery(planner, volume, copy))
     backups = planner.inventory.list_backups(volume.claim, volume.name)
     if locate_newest(volume, copies, backups).newest is not Newest.IN_PLACE:
         survey.misplaced.append(volume.claim)

@@ -166,6 +166,8 @@ class VolumeService(volumes_pb2_grpc.VolumeServiceServicer):
             done = find_partner_operation(inventory.operations, claim, VolumeAction.RESTORE, self._deps.clock.now())
             if done and into == claim and _is_same_restore(done, request):
                 return volumes_pb2.RestoreVolumeResponse(change=await self._report_done(request, done))
+            if not request.backup_id:
+                await self._manager.get_final_copier(cluster).check_copied(planner, claim)
             group = await planner.plan_restore(
                 claim, request.backup_id, into, request.target_node, request.only_this_claim
             )

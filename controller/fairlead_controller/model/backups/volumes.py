@@ -21,6 +21,8 @@ from fairlead_wire.protocol.volumes import COPY_NAME_LENGTH
 
 PREVIOUS_PREFIX = "before-"
 STAGED_PREFIX = "staged-"
+DELETED_PREFIX = f"{PREVIOUS_PREFIX}deleted-"
+"""Starts the name of a deleted volume's directory. The Unix time and the start of the volume's UID follow."""
 EMPTY_FINGERPRINT = "0"
 HOLDER_SEPARATOR = "+"
 CONTROLLER = "fairlead"
@@ -157,7 +159,10 @@ class VolumeBackup:
     is_follow_up: bool = False
     """Whether a member caused the backup without requesting it. It then replaces no manual backup either."""
     signature: str = ""
-    """For a copy: a digest of the volume's inodes and timestamps from just before. See `volumes.unchanged`."""
+    """For a copy: a digest of the volume's inodes and timestamps from just before. See `volumes.unchanged`.
+
+    The final copy of a deleted volume has the name of its directory instead.
+    """
     unchanged_since: float = 0.0
     """For a renewed copy: its first `created_at`."""
     purpose: CopyPurpose = CopyPurpose.SCHEDULED
@@ -184,6 +189,12 @@ class VolumeCopy:
     @property
     def is_staged(self) -> bool:
         return self.name.startswith(STAGED_PREFIX)
+
+    @property
+    def deleted_at(self) -> float:
+        """When the volume was deleted, by its node's clock. 0 for any other directory."""
+        time = self.name.removeprefix(DELETED_PREFIX).partition("-")[0]
+        return float(time) if self.name.startswith(DELETED_PREFIX) and time.isdecimal() else 0.0
 
     @property
     def operation_id(self) -> str:

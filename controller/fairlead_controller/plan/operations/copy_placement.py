@@ -29,8 +29,7 @@ def get_copy_schedule(cluster: Cluster) -> VolumeBackupSettings | None:
 
 def has_disabled_copies(cluster: Cluster) -> bool:
     """Return whether the spec has `volumeCopies: false`, which also applies to the copies that releases request."""
-    section = cluster.spec.spec.backups and cluster.spec.spec.backups.volume_copies
-    return section is not None and not section.enabled
+    return cluster.spec.spec.disables_volume_copies
 
 
 def get_copy_settings(cluster: Cluster) -> VolumeBackupSettings:

@@ -65,9 +65,12 @@ def build_storage_class(name: str, provisioner: str, reclaim_policy: str) -> Doc
 
 
 def build_provisioner_objects(
-    cluster: ClusterContext, namespace: str, name: str, path_config: Document, check: str = ""
+    cluster: ClusterContext, namespace: str, name: str, path_config: Document, check: str = "", before_removal: str = ""
 ) -> Iterator[Document]:
-    """Yield the objects of one local-path-provisioner. `check` is a shell prefix that guards its scripts."""
+    """Yield the objects of one local-path-provisioner. `check` is a shell prefix that guards its scripts.
+
+    The script `before_removal` runs for a deleted volume, and can exit to keep its directory from being removed.
+    """
     shell = {"name": "helper-pod", "image": cluster.get_addon_image(SHELL), "imagePullPolicy": "IfNotPresent"}
     helper = {
         "priorityClassName": "system-node-critical",
@@ -77,7 +80,7 @@ def build_provisioner_objects(
     files = {
         "config.json": to_canonical_json(path_config),
         "setup": check + _SETUP_SCRIPT,
-        "teardown": check + _TEARDOWN_SCRIPT,
+        "teardown": check + before_removal + _TEARDOWN_SCRIPT,
         "helperPod.yaml": to_canonical_json(build_document("v1", "Pod", "helper-pod", spec=helper)),
     }
     # Named for its content: a change replaces the pod, and `apply` waits for the new one.

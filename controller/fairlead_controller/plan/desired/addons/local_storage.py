@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fairlead_controller.model import addons
+from fairlead_controller.model.backups.volumes import DELETED_PREFIX
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
 from fairlead_controller.model.spec_sections.addons import LocalStorage
@@ -16,16 +17,37 @@ from fairlead_controller.plan.k8s_objects import (
     add_annotations,
 )
 from fairlead_wire.errors import Problem
+from fairlead_wire.protocol.volumes import COPIES_DIRECTORY, COPY_NAME_LENGTH, VOLUME_DIRECTORY
 
 NAMESPACE = "fairlead-local-storage"
 DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
+MIN_FREE_KIB = 256 * 1024
+"""With less free space, a deleted volume is removed at once. The full disk may have stopped the controller."""
+# The controller copies and discards the renamed directory. Its generation exceeds those of all earlier copies.
+_RENAME_SCRIPT = f"""\
+name=${{VOL_DIR##*/}}
+copies=${{VOL_DIR%/*}}/{COPIES_DIRECTORY}
+prefix=$copies/$(printf %.{COPY_NAME_LENGTH}s "$name")
+target=$prefix.{DELETED_PREFIX}$(date +%s)-$(printf %.8s "${{name#pvc-}}")
+if echo "$name" | grep -Eqx '{VOLUME_DIRECTORY.pattern}' && [ -d "$VOL_DIR" ] && [ ! -L "$VOL_DIR" ] &&
+  [ $(($(stat -f -c '%a * %S / 1024' "${{VOL_DIR%/*}}/"))) -ge {MIN_FREE_KIB} ] && mkdir -m 0700 -p "$copies" &&
+  echo $(($(grep -sx '[0-9][0-9]*' "$prefix.generation" || echo 0) + 1)) > "$target.generation" &&
+  mv "$VOL_DIR" "$target"
+then
+  exit 0
+fi
+"""
 
 
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
     """Yield the Kubernetes objects of the local storage add-on."""
     settings = cluster.spec.spec.addons.local_storage or LocalStorage()
     path_config = {"nodePathMap": [{"node": "DEFAULT_PATH_FOR_NON_LISTED_NODES", "paths": [settings.path]}]}
-    yield from local_path.build_provisioner_objects(cluster, NAMESPACE, "local-path", path_config)
+    has_final_copies = cluster.cluster.edition >= Edition.VERSION_0_7 and not cluster.spec.spec.disables_volume_copies
+    rename = _RENAME_SCRIPT if has_final_copies else ""
+    yield from local_path.build_provisioner_objects(
+        cluster, NAMESPACE, "local-path", path_config, before_removal=rename
+    )
     # A StorageClass's reclaim policy is immutable, so each policy has its own class.
     reclaim_policies = {"local-path": "Delete"}
     if cluster.cluster.edition >= Edition.STRICTER_ADDONS:
