@@ -69,7 +69,8 @@ def test_hourly_copies_expire_and_the_newest_replaces_a_lost_volume(simulate, ha
         await assert_restores(user, copy)
         await user.skip_time(8 * DAY)
         await user.skip_time(8 * DAY)
-        assert user.read_rows(copy), "no other server can take over the copy"
+        assert user.list_snapshots("lab-1"), "the last server keeps its own copies"
+        assert not await user.has_concern()
 
     simulate(test, has_log=has_log)
 

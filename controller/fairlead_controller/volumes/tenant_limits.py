@@ -49,7 +49,7 @@ def check_request_allowed(group: Sequence[VolumeOperation], existing: Iterable[V
             _check_backup_rate(operation, own, now)
         return
     changes = [item for item in own if item.action is not VolumeAction.BACKUP]
-    _check_rate(changes, "restores and undos", now)
+    _check_rate(changes, "restores and undos", now, 1, MAX_HOURLY_REQUESTS)
     unconfirmed = [item for item in changes if item.phase in (VolumePhase.AWAIT_CONFIRMATION, VolumePhase.DISCARD)]
     keeps_copy = first.action is VolumeAction.RESTORE and any(item.has_previous for item in group)
     if keeps_copy and _count_requests(unconfirmed) >= MAX_UNCONFIRMED_RESTORES:
@@ -100,20 +100,20 @@ def _check_backup_rate(operation: VolumeOperation, existing: Sequence[VolumeOper
     if operation.holder:
         _check_rate(same, f"copies of volume {operation.claim}", now, MAX_RUNNING_COPIES, MAX_HOURLY_COPIES)
     else:
-        _check_rate(same, f"backups of volume {operation.claim}", now)
+        _check_rate(same, f"backups of volume {operation.claim}", now, 1, MAX_HOURLY_REQUESTS)
 
 
 def _check_rate(
     operations: Sequence[VolumeOperation],
     subject: str,
     now: float,
-    max_running: int = 1,
-    max_hourly: int = MAX_HOURLY_REQUESTS,
+    max_running: int,
+    max_hourly: int,
 ) -> None:
     running = (item for item in operations if item.is_running and item.phase is not VolumePhase.DISCARD)
     if _count_requests(running) >= max_running:
         raise ClaimRefused(
-            f"Your tenant has reached the limit of {max_running} running {subject}.",
+            f"Your tenant's {subject} run at most {max_running} at a time, and that many are in progress.",
             "Run `fairlead volume ls --wait`, and try again.",
             Reason.OPERATION_IN_PROGRESS,
         )

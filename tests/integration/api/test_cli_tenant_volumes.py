@@ -160,9 +160,9 @@ def test_an_interrupted_restore_can_be_canceled_by_the_member_or_an_admin(
     with monkeypatch.context() as patch:
         patch.setattr("fairlead_cli.framework.volume_operations.print_err", interrupt_wait)
         result = world.member("restore data -y")
-        watch, cancel = re.findall("`fairlead [^`]*volume (.+?)`", result.err)
+        watch, cancel = re.findall("`fairlead [^`]*volume (.+?)`", result.err)[-2:]
         assert (result.code, world.member(watch).code) == (130, 130)
-    world.member("restore shop-staging/data -y").expect_error("one at a time")
+    world.member("restore shop-staging/data -y").expect_error("1 at a time")
     assert world.read(f"{cancel} -y")["operations"][0]["phase"] == "failed"
 
     world.read("restore data -y --no-wait")
