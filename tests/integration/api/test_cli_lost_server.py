@@ -20,13 +20,16 @@ from fairlead_cli.commands import recovery, volume_changes
 from fairlead_cli.commands.lost_server import observations, preview, sites, steps
 from fairlead_cli.connection.lookup import get_cluster
 from fairlead_cli.deploy import site_checks
+from fairlead_cli.install.access import FleetAccess
 from fairlead_cli.install.plans import Plan
+from fairlead_cli.install.takeover.steps import TakeoverPlanner
 from fairlead_cli.kubeconfigs.kubeconfig_file import (
     build_kubeconfig,
     dump_kubeconfig,
     get_servers,
     read_kubeconfig,
 )
+from fairlead_cli.local_state import contexts
 from fairlead_cli.recovery import loss, lost_node_view
 from fairlead_cli.recovery.choices import Situation
 from fairlead_cli.recovery.lost_node_view import LostNodeView
@@ -213,7 +216,7 @@ def test_restore_names_the_image_that_it_waits_for(world, lose, restore, beside,
     monkeypatch.setattr(beside.server.deps.instructions, "execute", execute)
     monkeypatch.setitem(vars(beside.server.deps.volumes._deps), "get_recovering_images", list_recovering)
     monkeypatch.setattr(driver, "RETRY_SECONDS", 0.05)
-    monkeypatch.setattr(volume_changes, "print_err", lines.append)
+    monkeypatch.setattr("fairlead_cli.framework.volume_operations.print_err", lines.append)
     lose("lab-2")
     assert restore("-y").code == 0
     assert not list_recovering()
@@ -421,6 +424,14 @@ def test_another_admin_reaches_the_survivor_by_name_or_by_address(world, lose, r
 def test_machine_without_recovery_files_is_told_about_both(world, restore, takeover, monkeypatch):
     monkeypatch.setattr(observations, "read_lost_node_view", lambda *_: LostNodeView())
     assert all(term in restore("--dry-run").err for term in ("emergency kubeconfig", "--key-file", "--host"))
+
+
+def test_takeover_mentions_dns_records_only_without_dns_failover(world):
+    access = FleetAccess("", context=contexts.find("test"))
+    takeover = TakeoverPlanner(Mock(), access, ())
+    assert takeover._needs_dns_change()
+    access.call = lambda *_: dns_pb2.GetDnsFailoverResponse(failover={"provider": "rfc2136"})
+    assert not takeover._needs_dns_change()
 
 
 def test_failed_copy_is_not_listed_if_its_result_is_verified():
