@@ -43,7 +43,7 @@ MAX_REDIRECTS = 5
 MAX_BODY_BYTES = 64
 NO_RESPONSE = 0
 _NO_ROUTE = b"404 page not found\n"
-"""Traefik's response for an unknown hostname. Go's web server has the same one, so it ends only the wait."""
+"""Traefik's response for an unknown hostname. Go's web server has the same one, so it fails no release."""
 _UNAVAILABLE = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 
 
@@ -100,13 +100,20 @@ def read_statuses(namespace: Namespace, ingresses: Sequence[Document]) -> dict[s
 class SiteChecker:
     """Requests a project's sites from each address of the ingress, and compares them with their `earlier` statuses.
 
-    `new_names` has the Ingresses that the release creates.
+    `new_names` has the Ingresses that the release creates. Traefik's own 404 page is a failure at `routed_hostnames`.
     """
 
-    def __init__(self, namespace: Namespace, earlier: Mapping[str, int], new_names: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        namespace: Namespace,
+        earlier: Mapping[str, int],
+        new_names: Collection[str] = (),
+        routed_hostnames: Collection[str] = (),
+    ) -> None:
         self._namespace = namespace
         self._earlier = earlier
         self._new_names = new_names
+        self._routed_hostnames = routed_hostnames
 
     def was_failing(self, site: SiteResult) -> bool:
         """Return whether a site already failed before the release."""
@@ -157,6 +164,8 @@ class SiteChecker:
         has_certificate = all(certificates) if certificates else None
         issuer_message = _read_issuer_message(self._namespace, ingress) if has_certificate is False else ""
         failure = _find_failure(worst.status, earlier) if worst else ""
+        if worst and worst.body == _NO_ROUTE and list_hostnames(ingress)[0] in self._routed_hostnames:
+            failure = "returns `404 page not found`, as the ingress does for a hostname without a route"
         return _Observation(worst, failure, has_certificate, issuer_message)
 
 
