@@ -139,12 +139,13 @@ def write_kubeconfigs(servers: Sequence[Server], access: FleetAccess, report: Re
     name, path = f"fairlead-{access.cluster}", get_default_path()
     previous = read_file(get_emergency_path(access))
     serial = previous.serial if previous else ""
+    is_read_only = previous is not None and previous.is_read_only
     contexts.use(access.get_context().name)
     merged = access.run(lambda client: create_exec_kubeconfig(client, AccessRequest(access.cluster)))
     if previous and not access.run(may_replace_certificate):
         static = previous.build_with_servers(access.cluster, merged)
     else:
-        static = access.run(lambda client: issue_emergency_kubeconfig(client, access.cluster, serial))
+        static = access.run(lambda client: issue_emergency_kubeconfig(client, access.cluster, serial, is_read_only))
     report("probing the API servers")
     addresses = _list_api_addresses(servers, access)
     set_working_routes(static, get_ca_bundle(static), addresses, previous.config if previous else {})

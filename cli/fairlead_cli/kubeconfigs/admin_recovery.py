@@ -1,6 +1,6 @@
 """Saves the files with which an invited fleet admin can replace a lost controller.
 
-They are the files of `fairlead install`: the encryption key, and an emergency kubeconfig for each cluster. The login
+They are the encryption key, and a read-only emergency kubeconfig for each cluster, which shows the lost node. The login
 leaves a marker, so that the daily check adds what the login could not get, and the files of later clusters.
 """
 
@@ -59,4 +59,4 @@ async def _save_key(client: Client) -> None:
     response = await client.call(client.backups.ExportEncryptionKey, backups_pb2.ExportEncryptionKeyRequest())
     if response.key_file:
         write_private(path, response.key_file)
-        print_err(f"Saved the fleet's encryption key, which decrypts all backups, to {path}.")
+        print_err(f"Saved the encryption key, which decrypts all backups, to {path}. A revocation cannot withdraw it.")

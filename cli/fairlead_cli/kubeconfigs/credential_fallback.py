@@ -27,7 +27,7 @@ def find_fallback(context: Context, access: AccessRequest, ca_file: Path, now: f
     if is_limited or now >= lifetime(context.certificate).ends or is_refused(context):
         return None
     emergency = find_own(context, access.cluster)
-    if emergency is None or not emergency.validity.begins <= now < emergency.validity.ends:
+    if emergency is None or emergency.is_read_only or not emergency.validity.begins <= now < emergency.validity.ends:
         return None
     try:
         check_bundle(read_or_empty(ca_file) or emergency.ca_bundle.encode(), emergency.certificate.encode())

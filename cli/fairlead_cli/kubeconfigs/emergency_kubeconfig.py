@@ -1,4 +1,4 @@
-"""Reads and renews the emergency kubeconfig, a static admin kubeconfig that `install` and `login` save.
+"""Reads and renews the emergency kubeconfig, a static kubeconfig. `install` saves full access, and `login` read-only.
 
 The file belongs to the admin whom its certificate names. Only that admin's contexts renew it or fall back to it.
 Once a day, a command compares the file with the cluster. Parallel renewals each write a complete, valid file.
@@ -34,6 +34,8 @@ from fairlead_wire.errors import FairleadError, Invalid, Missing
 from fairlead_wire.security.identity import Principal, Role, build_csr, generate_key, parse_principal
 from fairlead_wire.security.sso import is_sso_name
 
+_READER_PREFIX = "fairlead:user:"
+
 
 @dataclass(frozen=True)
 class EmergencyKubeconfig:
@@ -51,6 +53,11 @@ class EmergencyKubeconfig:
     def validity(self) -> Lifetime:
         """The validity period of the client certificate."""
         return lifetime(self.certificate)._replace(renewable=True)
+
+    @property
+    def is_read_only(self) -> bool:
+        """Whether the certificate is from `fairlead login`, and grants only read access."""
+        return self.subject.startswith(_READER_PREFIX)
 
     def needs_renewal(self, now: float) -> bool:
         """Return whether the certificate is past a third of its lifetime, or is from a clock that was ahead."""
@@ -96,7 +103,8 @@ def find_own(context: Context, cluster: str) -> EmergencyKubeconfig | None:
     if admin is None or not admin.can_access(cluster) or cluster not in list_clusters(context):
         return None
     emergency = read_file(get_kubeconfig_path(context, cluster))
-    return emergency if emergency and emergency.subject == f"fairlead:{admin.name}" else None
+    subjects = (f"fairlead:{admin.name}", _READER_PREFIX + admin.name)
+    return emergency if emergency and emergency.subject in subjects else None
 
 
 def is_refused(context: Context) -> bool:
@@ -134,11 +142,13 @@ async def refresh_all(client: Client) -> None:
 
 
 async def create_if_missing(client: Client, cluster: str) -> None:
-    """Save a cluster's emergency kubeconfig, unless this machine has one. Raises `FairleadError`."""
+    """Save a cluster's read-only emergency kubeconfig, unless this machine has one. Raises `FairleadError`."""
     if cluster not in list_clusters(client.context) and await may_replace_certificate(client):
-        config = await issue_emergency_kubeconfig(client, cluster, "")
+        config = await issue_emergency_kubeconfig(client, cluster, "", is_read_only=True)
         await route_kubeconfig(client, cluster, config, get_ca_bundle(config), {})
-        write_kubeconfig(get_kubeconfig_path(client.context, cluster), config)
+        path = get_kubeconfig_path(client.context, cluster)
+        write_kubeconfig(path, config)
+        print_err(f"Saved a read-only kubeconfig for cluster {cluster} to {path}. A revocation cannot withdraw it.")
 
 
 def is_fleet_admin(context: Context) -> bool:
@@ -175,7 +185,7 @@ async def _refresh(client: Client, cluster: str, emergency: EmergencyKubeconfig)
     is_clock_ahead = now < lifetime(current.certificate).begins
     if is_clock_ahead or not await may_replace_certificate(client):
         return
-    config = await issue_emergency_kubeconfig(client, cluster, emergency.serial)
+    config = await issue_emergency_kubeconfig(client, cluster, emergency.serial, emergency.is_read_only)
     await route_kubeconfig(client, cluster, config, get_ca_bundle(config), emergency.config)
     write_kubeconfig(emergency.path, config)
 

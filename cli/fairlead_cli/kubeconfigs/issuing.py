@@ -15,17 +15,23 @@ from fairlead_wire.kubernetes.kubeconfigs import list_node_servers as list_node_
 from fairlead_wire.security.identity import build_csr, encode_key_pem, generate_key
 from fairlead_wire.util.atomic_files import write_private
 
+EMERGENCY_TTL_SECONDS = 365 * 86_400
+
 
 async def issue_kubeconfig(client: Client, name: str) -> tuple[Kubeconfig, Timestamp]:
     """Request a static admin kubeconfig for a cluster, and return it with its expiry time."""
     return await issue_static_kubeconfig(client, AccessRequest(name), 0)
 
 
-async def issue_emergency_kubeconfig(client: Client, cluster: str, replaced_serial: str) -> Kubeconfig:
-    """Request a static admin kubeconfig that the CLI renews. `replaced_serial` identifies the previous one, if any."""
+async def issue_emergency_kubeconfig(client: Client, cluster: str, old_serial: str, is_read_only: bool) -> Kubeconfig:
+    """Request a static kubeconfig that the CLI renews. `old_serial` identifies the previous one, if any."""
     key = generate_key()
+    if is_read_only:
+        access = AccessRequest(cluster, read_only=True)
+        credential = await _request_certificate(client, access, build_csr(key), EMERGENCY_TTL_SECONDS)
+        return embed_credential(cluster, kubeconfigs_pb2.KubernetesAccess(), credential, encode_key_pem(key))
     request = clusters_pb2.IssueKubeconfigRequest(
-        name=f"clusters/{cluster}", csr=build_csr(key), emergency=True, replaced_serial=replaced_serial
+        name=f"clusters/{cluster}", csr=build_csr(key), emergency=True, replaced_serial=old_serial
     )
     response = await client.call(client.clusters.IssueKubeconfig, request)
     return embed_credential(cluster, kubeconfigs_pb2.KubernetesAccess(), response, encode_key_pem(key))

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from contextlib import closing
+from http import HTTPStatus
 
-from fairlead_cli.kubeconfigs.api_client import ApiAccess, ApiClient
+from fairlead_cli.kubeconfigs.api_client import ApiAccess, ApiClient, ApiError
 from fairlead_cli.kubeconfigs.credential_fallback import is_outage
 from fairlead_cli.kubeconfigs.emergency_kubeconfig import EmergencyKubeconfig, find_own, is_refused
 from fairlead_cli.kubeconfigs.kubeconfig_file import get_servers
@@ -44,18 +45,26 @@ async def _describe_cluster(cluster: str, emergency: EmergencyKubeconfig) -> str
         return f"No API server of cluster {cluster} responds either. Its pods can still be running."
 
     async def fetch(path: str) -> Document | None:
-        return api.get(path, patience=0)
+        try:
+            return api.get(path, patience=0)
+        except ApiError as error:
+            if emergency.is_read_only and error.status == HTTPStatus.FORBIDDEN:
+                return None
+            raise
 
     heading = f"Cluster {cluster}, as seen without the controller:"
     with closing(api):
-        return "\n\n".join(filter(None, (heading, *await _read_sections(cluster, fetch))))
+        return "\n\n".join(filter(None, (heading, *await _read_sections(cluster, fetch, emergency.is_read_only))))
 
 
-async def _read_sections(cluster: str, fetch: Fetch) -> list[str]:
+async def _read_sections(cluster: str, fetch: Fetch, is_read_only: bool) -> list[str]:
     now = time.time()
     items = get_list(await fetch("/api/v1/nodes"), "items")
     nodes = [(node["metadata"]["name"], "ready" if is_node_ready(node) else "not ready") for node in items]
-    report = summarize_applications(await read_objects(fetch, now), SummaryRequest(), now)
+    objects = await read_objects(fetch, now)
+    if is_read_only:  # The Secrets are unreadable, not missing.
+        objects.secrets.clear()
+    report = summarize_applications(objects, SummaryRequest(), now)
     failing = [item for item in (*report.sites, *report.workloads) if item.state.is_failing][:MAX_PROBLEMS]
     return [
         format_table(("NODE", "STATE"), nodes),

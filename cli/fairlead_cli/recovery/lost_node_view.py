@@ -20,6 +20,9 @@ from fairlead_wire.kubernetes.object_fields import get_field, get_list
 
 LEASE_SECONDS = 12.0
 """A kubelet renews its Lease every 10 seconds."""
+NOT_READY_SECONDS = 120.0
+"""Kubernetes marks a failed node within this time, even if the node ran the leading controller manager."""
+POLL_SECONDS = 2.0
 
 
 @dataclass(frozen=True)
@@ -55,7 +58,8 @@ def _read_cluster(cluster: str, emergency: emergency_kubeconfig.EmergencyKubecon
         nodes = {item["metadata"]["name"]: item for item in get_list(api.get("/api/v1/nodes", 0), "items")}
         if node not in nodes:
             return None
-        is_running = node in survivors or (is_node_ready(nodes[node]) and _is_lease_renewed(api, node))
+        has_kubelet = _stays_ready if emergency.is_read_only else _is_lease_renewed
+        is_running = node in survivors or (is_node_ready(nodes[node]) and has_kubelet(api, node))
         volumes = get_list(api.get("/api/v1/persistentvolumes", 0), "items")
     references = (item["spec"]["claimRef"] for item in volumes if _is_bound_on(item, node))
     claims = sorted(f"{item['namespace']}/{item['name']}" for item in references)
@@ -70,6 +74,17 @@ def _is_lease_renewed(api: ApiClient, node: str) -> bool:
     before = get_field(api.get(path), "spec", "renewTime")
     time.sleep(LEASE_SECONDS)
     return bool(get_field(api.get(path), "spec", "renewTime") != before)
+
+
+def _stays_ready(api: ApiClient, node: str) -> bool:
+    """Return whether a node's kubelet runs, without its Lease, which read-only access does not include."""
+    print_err(f"Waiting until Kubernetes reports that {node} is not ready…")
+    deadline = time.monotonic() + NOT_READY_SECONDS
+    while is_node_ready(api.get(f"/api/v1/nodes/{node}") or {}):
+        if time.monotonic() >= deadline:
+            return True
+        time.sleep(POLL_SECONDS)
+    return False
 
 
 def _is_bound_on(volume: Document, node: str) -> bool:

@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import shutil
 import stat
+import time
 from dataclasses import replace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from cryptography import x509
 
 from fairlead.api.v1 import backups_pb2
 from fairlead_cli.connection.client import run_with_client
 from fairlead_cli.kubeconfigs import admin_recovery, emergency_kubeconfig
+from fairlead_cli.kubeconfigs.api_client import ApiError
+from fairlead_cli.kubeconfigs.credential_fallback import find_fallback
+from fairlead_cli.kubeconfigs.kubernetes_access import AccessRequest
 from fairlead_cli.local_state import contexts
 from fairlead_cli.local_state.recovery_files import get_key_path, get_recovery_directory
+from fairlead_cli.recovery import emergency_status
+from fairlead_controller.plan.desired.certificates import READERS
+from fairlead_testing.applications.api import FakeKubernetes
+from fairlead_testing.applications.objects import HOST, build_site
 from fairlead_testing.controller.cli_runner import SPEC
 from fairlead_wire.errors import Denied, Unreachable
 from fairlead_wire.security.identity import Role
@@ -65,6 +75,41 @@ def test_fleet_admin_receives_private_recovery_files_once_and_is_audited(key_pat
     audit = fairlead("user", "audit", "ls", "-o", "json").out
     entries = [json.loads(line) for line in audit.splitlines() if "ExportEncryptionKey" in line]
     assert {entry["principal"] for entry in entries} == {"ben"}
+
+
+def test_saved_kubeconfig_is_read_only_also_after_its_renewal(key_path, log_in, monkeypatch):
+    printed = log_in("ben", "--role admin").err
+    context = contexts.find("ben")
+    saved = emergency_kubeconfig.find_own(context, "lab")
+    assert (str(key_path) in printed, str(saved.path) in printed) == (True, True)
+    assert find_fallback(context, AccessRequest("lab"), key_path.with_name("ca"), time.time()) is None
+
+    monkeypatch.setattr(emergency_kubeconfig.EmergencyKubeconfig, "needs_renewal", lambda *_: True)
+    run_with_client("ben", emergency_kubeconfig.refresh_all)
+    renewed = emergency_kubeconfig.find_own(context, "lab")
+    assert renewed.serial != saved.serial
+    for item in (saved, renewed):
+        subject = x509.load_pem_x509_certificate(item.certificate.encode()).subject
+        assert [group.value for group in subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)] == [READERS]
+        assert item.validity.ends - item.validity.begins > 360 * 86_400
+
+
+def test_status_without_the_controller_needs_no_secrets(monkeypatch):
+    def get(path, patience):
+        if "/secrets" in path or "/httproutes" in path:
+            raise ApiError(403, "forbidden")
+        return cluster.read(path)
+
+    def describe(is_read_only):
+        return asyncio.run(emergency_status._describe_cluster("lab", Mock(config={}, is_read_only=is_read_only)))
+
+    cluster = FakeKubernetes(build_site())
+    monkeypatch.setattr(emergency_status, "ApiClient", lambda _: Mock(get=lambda path, patience: cluster.read(path)))
+    expected = describe(False)
+    [ingress] = [item for item in cluster.objects if item["kind"] == "Ingress"]
+    ingress["spec"]["tls"] = [{"hosts": [HOST], "secretName": "tls"}]
+    monkeypatch.setattr(emergency_status, "ApiClient", lambda _: Mock(get=get))
+    assert describe(True) == expected
 
 
 def test_no_other_user_receives_the_key(key_path, log_in, fairlead, beside, tmp_path):

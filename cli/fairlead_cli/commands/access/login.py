@@ -96,7 +96,7 @@ def login(
 
     With an invitation from `fairlead user invite`, paste it at the prompt or pipe it to stdin. Your client certificate
     is valid for 30 days and is renewed automatically when you use it. A fleet admin also receives the encryption key
-    and an emergency kubeconfig, which `fairlead restore --lost` requires.
+    and a read-only kubeconfig for `fairlead restore --lost`. A revocation cannot withdraw them.
 
     With single sign-on, pass the login address the first time. When your session expires, run `fairlead login` without
     arguments to log in to the same context again.
