@@ -8,7 +8,13 @@ from fairlead_controller.model.backups.volumes import VolumePhase
 from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME, run_scenario
 from fairlead_testing.simulation.volumes.copies import CopyScenario
 from fairlead_testing.simulation.volumes.kubernetes import CLAIM, CLAIMS, LOG_CLAIM
-from fairlead_wire.protocol.projects import MANAGER, MANAGER_LABEL, MARK_ANNOTATION, RESTORED_ANNOTATION
+from fairlead_wire.protocol.projects import (
+    LOST_NODE_PREFIX,
+    MANAGER,
+    MANAGER_LABEL,
+    MARK_ANNOTATION,
+    RESTORED_ANNOTATION,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -52,6 +58,18 @@ async def start_release_copy(user):
     return ids
 
 
+def test_claims_name_the_lost_node_whose_volumes_were_restored(simulate):
+    async def test(user):
+        lost = (await user.wait_for_copy()).node
+        user.fleet.may_go_back = True
+        await user.forget(lost)
+        assert not await user.restore_missing()
+        await user.finish_volume()
+        assert read_annotations(user)[RESTORED_ANNOTATION] == LOST_NODE_PREFIX + lost
+
+    simulate(test, servers=3)
+
+
 def test_single_server_returns_to_a_copy_from_three_days_ago_with_its_mark(simulate):
     async def test(user):
         await user.start_volume_move("lab-1")
@@ -72,7 +90,7 @@ def test_single_server_returns_to_a_copy_from_three_days_ago_with_its_mark(simul
         await user.finish_volume()
         assert (user.fleet.newest.startswith(rows), user.fleet.newest.startswith(newest)) == (True, False)
         assert read_annotations(user)[MARK_ANNOTATION] == "1;migrate-a"
-        assert RESTORED_ANNOTATION in read_annotations(user)
+        assert not read_annotations(user)[RESTORED_ANNOTATION].startswith(LOST_NODE_PREFIX)
         await user.request_volume("undo")
         await user.finish_volume()
         assert (user.fleet.newest.startswith(newest), read_annotations(user)[MARK_ANNOTATION]) == (True, "2;migrate-b")

@@ -263,10 +263,10 @@ class ProjectRestore:
         self._write(f"To return to the replaced data within a week, run `{undo}`.")
 
 
-def fit_project(session: Session, project: str, timeout: float) -> None:
+def fit_project(session: Session, project: str, timeout: float, makes_copies: bool) -> None:
     """Run the migrations that a project's restored volumes lack, and end a release that a lost server has interrupted.
 
-    The restored copy is the state from before those migrations, so no further copy precedes them.
+    Only volumes that have just been restored need no copy before those migrations, because they have no newer writes.
     """
     namespace = session.open_namespace(project)
     if not any(map(is_restored, namespace.list_objects(CLAIM))):
@@ -278,7 +278,7 @@ def fit_project(session: Session, project: str, timeout: float) -> None:
         if current and not history.is_interrupted and not list_missing_jobs(history, current, observed):
             mark_current(locked, history, current)
         elif drafted := draft_restore(history, observed, keeps_release=True):
-            options = ReleaseOptions(timeout, True, False, OutputFormat.TABLE, makes_copies=False)
+            options = ReleaseOptions(timeout, True, False, OutputFormat.TABLE, makes_copies)
             with redirect_stdout(sys.stderr):  # The caller prints the result.
                 Releaser(session, locked, history, options).release(Draft(*drafted), observed)
 

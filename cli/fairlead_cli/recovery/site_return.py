@@ -6,20 +6,26 @@ from collections.abc import Iterable, Sequence, Set
 from dataclasses import dataclass
 
 from fairlead.api.v1 import volumes_pb2
-from fairlead_wire.applications.fields import Document
+from fairlead_wire.applications.fields import Document, get_key
 from fairlead_wire.applications.wording import describe_cause, describe_headline
-from fairlead_wire.kubernetes.object_fields import get_controller, get_field, get_list
+from fairlead_wire.kubernetes.object_fields import get_annotations, get_controller, get_field, get_list
 from fairlead_wire.protocol.applications import ApplicationReport, AppReport, AppState
+from fairlead_wire.protocol.projects import LOST_NODE_PREFIX, RESTORED_ANNOTATION
 
 _BACKOFF_REASONS = ("CrashLoopBackOff", "ImagePullBackOff")
 
 
 @dataclass(frozen=True)
 class RestoreOutcome:
-    """The namespaces whose lost volumes have all returned, and the PVCs that are still on the lost node."""
+    """The namespaces whose lost volumes have all returned, and the PVCs that are still on the lost node.
+
+    `projects` still need their migrations. `used_projects` can have written to their volumes since an earlier run.
+    """
 
     restored_namespaces: Set[str] = frozenset()
     missing_claims: Set[str] = frozenset()
+    projects: Set[str] = frozenset()
+    used_projects: Set[str] = frozenset()
 
     @property
     def blocked_namespaces(self) -> set[str]:
@@ -27,18 +33,24 @@ class RestoreOutcome:
         return set(map(_get_namespace, self.missing_claims))
 
 
-def read_outcome(listing: volumes_pb2.ListVolumesResponse, lost: str, removed_at: int) -> RestoreOutcome:
-    """Return what has been restored since the Unix time of a node's removal, also by an interrupted command."""
-    restored = {
-        item.claim
-        for volume in listing.volumes
-        for item in volume.operations
-        if item.action in ("restore", "rebind") and item.create_time.seconds >= removed_at
-        if not (item.running or item.error)
-    }
-    missing = {item.claim for item in listing.volumes if item.node == lost} - restored
-    missing |= {item.claim for item in listing.unsupported_volumes if item.node == lost}
-    return RestoreOutcome(set(map(_get_namespace, restored)) - set(map(_get_namespace, missing)), missing)
+def read_outcome(
+    listing: volumes_pb2.ListVolumesResponse, claims: Iterable[Document], lost: str, restored: Set[str]
+) -> RestoreOutcome:
+    """Return the outcome from the `claims` of all projects, and the PVCs that this run has `restored`.
+
+    A run can also restore the volumes of another lost node. A project in which a user has restored a volume since the
+    last release is left to that user, who may have undone a migration.
+    """
+    on_node = {item.claim for item in listing.volumes if item.node == lost}
+    missing = (on_node - restored) | {item.claim for item in listing.unsupported_volumes if item.node == lost}
+    blocked = set(map(_get_namespace, missing))
+    causes = {"/".join(get_key(item)): get_annotations(item).get(RESTORED_ANNOTATION, "") for item in claims}
+    chosen = {_get_namespace(key) for key, cause in causes.items() if cause and not cause.startswith(LOST_NODE_PREFIX)}
+    earlier = {claim for claim, cause in causes.items() if cause == LOST_NODE_PREFIX + lost} - restored
+    namespaces = set(map(_get_namespace, restored)) - blocked
+    used_projects = set(map(_get_namespace, earlier)) - blocked - chosen
+    projects = used_projects | (namespaces.intersection(map(_get_namespace, causes)) - chosen)
+    return RestoreOutcome(namespaces | projects, missing, projects, used_projects)
 
 
 def list_delayed_pods(pods: Iterable[Document], namespaces: Set[str]) -> list[Document]:

@@ -32,7 +32,13 @@ from fairlead_controller.volumes.repository import DISCARD_TIMEOUT_SECONDS, Rest
 from fairlead_wire.errors import FairleadError, Missing, Refused, Unreachable
 from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
-from fairlead_wire.protocol.projects import INCOMPLETE_ANNOTATION, MARK_ANNOTATION, RESTORED_ANNOTATION, CopyPurpose
+from fairlead_wire.protocol.projects import (
+    INCOMPLETE_ANNOTATION,
+    LOST_NODE_PREFIX,
+    MARK_ANNOTATION,
+    RESTORED_ANNOTATION,
+    CopyPurpose,
+)
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
 
@@ -267,6 +273,8 @@ class PhaseRunner:
             marks: dict[str, str | None] = {MARK_ANNOTATION: operation.mark, RESTORED_ANNOTATION: operation.id}
             if operation.action is VolumeAction.RESTORE and operation.expires:  # The user has chosen this copy.
                 marks[INCOMPLETE_ANNOTATION] = None
+            elif operation.action is VolumeAction.RESTORE and operation.source_node not in self.access.members:
+                marks[RESTORED_ANNOTATION] = LOST_NODE_PREFIX + operation.source_node
             await self.access.request("PATCH", get_claim_path(operation.claim), {"metadata": {"annotations": marks}})
         if operation.starts_empty:
             patch = {"metadata": {"annotations": {RESET_ANNOTATION: operation.id}}}

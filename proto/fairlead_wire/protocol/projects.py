@@ -15,6 +15,8 @@ MANAGER_LABEL = "app.kubernetes.io/managed-by"
 MARK_ANNOTATION = "fairlead.dev/data-mark"
 RESTORED_ANNOTATION = "fairlead.dev/restored"
 """Is on a claim from the replacement of its data until the next release."""
+LOST_NODE_PREFIX = "lost-node/"
+"""Precedes a node's name in `RESTORED_ANNOTATION` if the restore has replaced a volume of that lost node."""
 INCOMPLETE_ANNOTATION = "fairlead.dev/incomplete-copy"
 """Is on a claim while `fairlead app copy` replaces its contents."""
 MAX_MARK_LENGTH = 4096

@@ -243,7 +243,7 @@ def test_many_projects_return_despite_a_release_ctrl_c_and_a_volume_without_a_co
     ledger.write({".env": "VERSION=2"})
     cut_power_during_release(ledger, lost)
 
-    command = team.format_restore(lost)
+    command = f"{team.format_restore(lost)} --allow-no-copy"
     assert team.colleague.interrupt(command, "/data: restore ", signal.SIGINT) == 130
     result = team.colleague.json(command, code=2)
 

@@ -84,8 +84,9 @@ class User:
         command = restoring.ProjectRestore(self._session, self.namespace, selection, keeps_release, options)
         return self._run(command.run, kill_after)
 
-    def fit(self):
-        return self._run(lambda: restoring.fit_project(self._session, self.namespace.name, TIMEOUT_SECONDS), None)
+    def fit(self, makes_copies=False):
+        project = self.namespace.name
+        return self._run(lambda: restoring.fit_project(self._session, project, TIMEOUT_SECONDS, makes_copies), None)
 
     def release(self, draft, yes=False, is_dry_run=False, kill_after=None):
         def command():

@@ -51,6 +51,7 @@ from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.controller.volume_world import BACKUP, DATA, World, resolve
 from fairlead_testing.install_servers import build_server
 from fairlead_wire.errors import Refused, Unreachable
+from fairlead_wire.protocol.projects import RESTORED_ANNOTATION
 
 SKIPS = ("--skip-check", "clock")  # the test advances only the controller's clock
 NAMED_SPEC = f"{SPEC}  controlPlane: {{nodes: [lab-1, lab-2, lab-3]}}\n  workers: {{match: {{}}}}\n"
@@ -66,6 +67,7 @@ class Sites(FakeKubernetes):
         self.requested = []
         self.deleted = []
         self.fitted = []
+        self.pages = {}
 
     def get(self, path, patience=0):
         return self.read(path)
@@ -81,7 +83,16 @@ class Sites(FakeKubernetes):
         hostname = urlsplit(url).hostname
         self.requested.append(hostname)
         statuses = self.statuses.get(hostname, [200])
-        return site_checks._Response(statuses.pop(0) if statuses[1:] else statuses[0])
+        return site_checks._Response(statuses.pop(0) if statuses[1:] else statuses[0], self.pages.get(hostname, b""))
+
+    def annotate(self, claim, value):
+        """Add a project's PVC, which the controller has restored."""
+        namespace, name = claim.split("/")
+        metadata = {"namespace": namespace, "name": name, "annotations": {RESTORED_ANNOTATION: value}}
+        self.objects.append({"kind": "PersistentVolumeClaim", "metadata": metadata})
+
+    def fit(self, session, project, timeout, makes_copies):
+        self.fitted.append((project, makes_copies))
 
 
 @pytest.fixture
@@ -93,7 +104,7 @@ def cluster_sites(monkeypatch):
     monkeypatch.setattr(site_checks, "_request", api.respond)
     monkeypatch.setattr(site_checks, "ERROR_SECONDS", 0)
     monkeypatch.setattr(sites, "POLL_SECONDS", 0)
-    monkeypatch.setattr(sites, "fit_project", lambda _, project, __: api.fitted.append(project))
+    monkeypatch.setattr(sites, "fit_project", api.fit)
     return api
 
 
@@ -237,7 +248,10 @@ def test_running_server_unknown_node_and_lost_quorum_are_refused(world, lose, re
     assert (len(list_roles(fairlead)), world.list_operations()) == (3, [])
 
 
-def test_volume_without_a_copy_is_never_emptied_and_delays_no_other_site(world, lose, restore, cluster_sites):
+@pytest.mark.parametrize(("options", "answers"), [(("-y", "--allow-no-copy"), ""), ((), "y")])
+def test_volume_without_a_copy_requires_consent_and_delays_no_other_site(
+    world, lose, restore, cluster_sites, fairlead, options, answers
+):
     blog = replace(DATA, claim="blog/data", name="pv-2", path=DATA.path.replace("shop", "blog"))
     world.volumes.append(blog)
     cluster_sites.objects += [
@@ -247,7 +261,8 @@ def test_volume_without_a_copy_is_never_emptied_and_delays_no_other_site(world, 
         build_ingress("blog/web", "blog.example.com"),
     ]
     lose("lab-2")
-    result = restore("-y", "-o", "json")
+    assert (restore("-y").code, "lab-2" in list_roles(fairlead), world.list_operations()) == (1, True, [])
+    result = restore(*options, "-o", "json", answers=answers)
     document = json.loads(result.out)
     assert (result.code, [item.claim for item in world.list_operations()]) == (2, [DATA.claim])
     assert {site["hostname"]: site["works"] for site in document["sites"]} == {HOST: True, "blog.example.com": False}
@@ -264,6 +279,19 @@ def test_command_fails_if_a_site_does_not_work(
     cluster_sites.objects += [build_workload(0, "old/web"), build_service("old/web"), build_ingress("old/web", "old")]
     lose("lab-2")
     assert (restore("-y").code, cluster_sites.requested) == (code, [HOST] * len(statuses))
+
+
+@pytest.mark.parametrize(
+    ("path", "page", "code"), [("/", site_checks._NO_ROUTE, 2), ("/api", site_checks._NO_ROUTE, 0), ("/", b"{}", 0)]
+)
+def test_site_without_its_route_fails(world, lose, restore, cluster_sites, monkeypatch, path, page, code):
+    monkeypatch.setattr(sites, "RECONNECT_SECONDS", 0)
+    [ingress] = [item for item in cluster_sites.objects if item["kind"] == "Ingress"]
+    ingress["spec"]["rules"][0]["http"]["paths"][0]["path"] = path
+    cluster_sites.statuses[HOST] = [404]
+    cluster_sites.pages[HOST] = page
+    lose("lab-2")
+    assert (restore("-y").code, cluster_sites.requested) == (code, [HOST])
 
 
 def test_crashing_pod_is_replaced_and_awaited_with_its_cause(world, lose, restore, cluster_sites, monkeypatch):
@@ -298,13 +326,34 @@ def test_run_after_ctrl_c_knows_the_restored_namespaces(
     assert (result.code, "`fairlead restore --lost lab-2 --yes`" in result.err) == (130, True), result
     assert fairlead("volume", "ls", "--wait").code == 0
     mark_restored(world)
-    assert (restore("-y").code, cluster_sites.fitted, len(world.list_operations())) == (0, ["shop"], 1)
+    cluster_sites.annotate(DATA.claim, "lost-node/lab-2")
+    assert "shop" in json.loads(restore("--dry-run", "-o", "json").out)["changes"]["Projects"][0]
+    assert (restore().code, cluster_sites.fitted) == (1, [])
+    assert (restore("-y").code, cluster_sites.fitted, len(world.list_operations())) == (0, [("shop", True)], 1)
+
+
+def test_only_the_projects_of_the_lost_node_are_fitted(world, lose, restore, cluster_sites):
+    lose("lab-2")
+    cluster_sites.annotate(DATA.claim, "lost-node/lab-2")
+    cluster_sites.annotate("earlier/data", "lost-node/lab-2")
+    cluster_sites.annotate("other/data", "lost-node/lab-9")
+    cluster_sites.annotate("undone/data", "0123456789ab")
+    cluster_sites.annotate("undone/uploads", "lost-node/lab-2")
+    assert (restore("-y").code, cluster_sites.fitted) == (0, [("earlier", True), ("shop", False)])
+
+
+def test_later_restore_by_a_user_is_not_fitted(world, lose, restore, cluster_sites):
+    lose("lab-2")
+    assert restore("-y").code == 0
+    mark_restored(world)
+    cluster_sites.annotate(DATA.claim, "0123456789ab")
+    assert (restore("-y").code, cluster_sites.fitted) == (0, [])
 
 
 def test_failed_migration_is_reported_and_stops_no_other_project(monkeypatch):
     fit = Mock(side_effect=[Refused("Job migrate has failed.", ""), None])
     monkeypatch.setattr(sites, "fit_project", fit)
-    [failure] = sites.fit_restored_projects(Mock(), RestoreOutcome({"blog", "shop"}))
+    [failure] = sites.fit_restored_projects(Mock(), RestoreOutcome(projects={"blog", "shop"}))
     assert ("blog" in failure, fit.call_count) == (True, 2)
 
 
@@ -456,12 +505,22 @@ def test_emergency_kubeconfig_shows_the_volumes_and_a_running_kubelet(monkeypatc
     responses = [{"items": [node]}, *({"spec": {"renewTime": item}} for item in renewals), {"items": volumes}]
     config = build_kubeconfig("main", "https://a", b"", b"", b"", {"lost": "https://a", "kept": "https://b"})
     monkeypatch.setattr(lost_node_view.emergency_kubeconfig, "list_clusters", lambda _: ["main"])
-    monkeypatch.setattr(lost_node_view.emergency_kubeconfig, "find_own", lambda *_: Mock(config=config))
+    monkeypatch.setattr(
+        lost_node_view.emergency_kubeconfig, "find_own", lambda *_: Mock(config=config, is_read_only=False)
+    )
     monkeypatch.setattr(lost_node_view, "list_responding", lambda *_: ["kept"])
     monkeypatch.setattr(lost_node_view, "ApiClient", lambda _: Mock(get=Mock(side_effect=responses)))
     monkeypatch.setattr(lost_node_view, "LEASE_SECONDS", 0)
     view = lost_node_view.read_lost_node_view(Mock(), "lost")
     assert view == LostNodeView("main", is_running, ["lost/Bound"], {"kept": "b"})
+
+
+@pytest.mark.parametrize(("seconds", "is_running"), [(60, False), (0, True)])
+def test_read_only_kubeconfig_waits_until_the_node_is_not_ready(monkeypatch, seconds, is_running):
+    nodes = [{"status": {"conditions": [{"type": "Ready", "status": status}]}} for status in ("True", "Unknown")]
+    monkeypatch.setattr(lost_node_view, "NOT_READY_SECONDS", seconds)
+    monkeypatch.setattr(lost_node_view, "POLL_SECONDS", 0)
+    assert lost_node_view._stays_ready(Mock(get=Mock(side_effect=nodes)), "lost") == is_running
 
 
 def test_takeover_needs_one_confirmation_if_the_copies_are_recent(world, lose, restore, takeover):

@@ -172,6 +172,16 @@ def test_migration_that_a_lost_server_has_undone_runs_again(user, cluster, comma
     assert user.deploy(build_shop(2)).state == "unchanged"
 
 
+@pytest.mark.parametrize(("makes_copies", "purposes"), [(False, []), (True, ["before-release"])])
+def test_later_run_copies_the_restored_data_before_its_migration(user, makes_copies, purposes):
+    point = copy_now(user)
+    user.deploy(build_shop(2))
+    user.volumes.lose_server(point.point_id)
+    earlier = len(user.volumes.instants)
+    assert user.fit(makes_copies).error is None
+    assert [purpose for purpose, _ in user.volumes.instants[earlier:]] == [*purposes, "after-change"]
+
+
 def test_lost_server_with_a_current_copy_causes_no_release(user, cluster):
     user.volumes.lose_server(copy_now(user).point_id)
     assert (user.fit().error, len(user.history.releases), cluster.contents["db"]) == (None, 1, ["shop:1"])

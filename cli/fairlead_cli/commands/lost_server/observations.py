@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from contextlib import ExitStack, suppress
 from functools import partial
 from typing import cast
@@ -12,9 +12,12 @@ from typing import cast
 from fairlead.api.v1 import clusters_pb2, nodes_pb2, volumes_pb2
 from fairlead_cli.commands.install import open_servers
 from fairlead_cli.commands.lost_server.options import RestoreOptions
+from fairlead_cli.commands.lost_server.sites import connect_to_cluster
 from fairlead_cli.commands.node.impact import NODE_FORGOTTEN_EVENT, find_departure_event
 from fairlead_cli.commands.volume_changes import PATIENCE_SECONDS, RETRY_SECONDS
 from fairlead_cli.connection.lookup import get_cluster, get_config, list_nodes
+from fairlead_cli.deploy.decisions.releases import CLAIM
+from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.framework.operation import OperationRun, format_command
 from fairlead_cli.framework.options import get_global_options
 from fairlead_cli.framework.volume_operations import send_request
@@ -140,10 +143,12 @@ class Observer:
             time.sleep(RETRY_SECONDS)
         return cast(volumes_pb2.VolumeChange, send_request(self.run, request).change)
 
-    def read_outcome(self) -> RestoreOutcome:
-        """Return which volumes have returned since the lost node was forgotten."""
-        event = self.access.run(partial(find_departure_event, name=self.options.lost))
-        return read_outcome(self._list_volumes("the sites were not checked"), self.options.lost, event.time.seconds)
+    def read_outcome(self, restored: Set[str] = frozenset()) -> RestoreOutcome:
+        """Return which volumes have returned, given the PVCs that this run has restored."""
+        listing = self._list_volumes("the sites were not checked")
+        with connect_to_cluster(self.run, self.access) as session:
+            claims = Namespace(session.api, "").list_objects(CLAIM)
+        return read_outcome(listing, claims, self.options.lost, restored)
 
     def is_kubeconfig_outdated(self) -> bool:
         """Return whether the user's kubeconfig has contexts for other nodes than the cluster's control plane nodes."""

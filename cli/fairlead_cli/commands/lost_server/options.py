@@ -40,7 +40,10 @@ class RestoreOptions:
     ignore_unreachable: Annotated[
         bool, typer.Option("--ignore-unreachable", help="Continue if an unreachable node or S3 may have newer data.")
     ] = False
-    allow_no_copy: Annotated[bool, typer.Option("--allow-no-copy", hidden=True, help="Has no effect.")] = False
+    allow_no_copy: Annotated[
+        bool,
+        typer.Option("--allow-no-copy", help="With --yes: remove the node even if a volume has no copy or backup."),
+    ] = False
     skip_checks: SkipCheckOption = None
     ssh_config: SshConfigOption = None
     password_file: PasswordOption = None

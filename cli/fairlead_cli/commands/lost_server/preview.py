@@ -75,7 +75,7 @@ class Preview:
         self._add_forget_change()
         self._accepted = dict.fromkeys(view.claims, time.time() - loss.USUAL_AGE_SECONDS)
         self._add("Volumes", *(f"restore {claim} from its newest copy or backup" for claim in view.claims))
-        self._add_project_change()
+        self._add_project_change(self._accepted)
         self.plan.preview.append(
             "Only the controller can list the copies of the volumes. Writes since the newest copy are lost. The "
             "command prompts again if a volume is not listed below, has no copy, or has none from the last 2 hours."
@@ -97,9 +97,11 @@ class Preview:
             volumes = self.observer.preview_volumes()
             self._accepted = loss.read_planned_copies(volumes, time.time())
             self.plan.preview += (f"Warning: {warning}" for warning in volumes.warnings)
+            for name in sorted(self.observer.read_outcome().used_projects):
+                self._add("Projects", f"run any migration that {name} is missing, after a copy of its volumes")
         changed = {claim: created for claim, created in self._accepted.items() if node or created != loss.NO_COPY}
         self._add("Volumes", *loss.describe_copies(changed, time.time()))
-        self._add_project_change()
+        self._add_project_change(changed)
         is_ready = self.observer.read_cluster().state == clusters_pb2.CLUSTER_STATE_READY
         is_listed = self.options.lost in self.observer.read_config().control_plane.nodes
         self._plan_successor(set(self.observer.list_nodes()), bool(node) or not is_ready or is_listed)
@@ -173,9 +175,9 @@ class Preview:
             "if the spec selects control plane nodes by count, promote an available node in its place",
         )
 
-    def _add_project_change(self) -> None:
-        if "Volumes" in self.plan.changes:
-            self._add("Projects", "run the migrations that a restored volume is missing, and restart crashing pods")
+    def _add_project_change(self, copies: loss.Copies) -> None:
+        for name in sorted({claim.partition("/")[0] for claim, created in copies.items() if created != loss.NO_COPY}):
+            self._add("Projects", f"run any migration that {name} is missing, and restart its crashing pods")
 
     def _add(self, machine: str, *changes: str) -> None:
         if changes:

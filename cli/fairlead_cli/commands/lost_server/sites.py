@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from http import HTTPStatus
@@ -64,9 +64,9 @@ def restart_delayed_pods(session: Session, outcome: RestoreOutcome) -> None:
 def fit_restored_projects(session: Session, outcome: RestoreOutcome) -> list[str]:
     """Run the migrations that the restored projects are missing, and return the failures. A failure stops no other."""
     failures = []
-    for project in sorted(outcome.restored_namespaces):
+    for project in sorted(outcome.projects):
         try:
-            fit_project(session, project, STALL_TIMEOUT_SECONDS)
+            fit_project(session, project, STALL_TIMEOUT_SECONDS, makes_copies=project in outcome.used_projects)
         except Unreachable:
             raise
         except FairleadError as error:
@@ -102,7 +102,7 @@ def check_sites(session: Session, outcome: RestoreOutcome) -> list[SiteState]:
     hostnames = site_return.list_requested_hostnames(sites, ingresses)
     deadline = time.monotonic() + RECONNECT_SECONDS
     while hostnames:
-        states |= _request_sites(cluster, [_select_hostname(ingresses.get(name, {}), name) for name in hostnames])
+        states |= _request_sites(cluster, hostnames, ingresses)
         if time.monotonic() >= deadline:
             break
         hostnames = [name for name in hostnames if states[name].works is False and name not in blocked]
@@ -115,11 +115,14 @@ def _select_hostname(ingress: Document, hostname: str) -> Document:
     return {"metadata": metadata, "spec": {"rules": [{"host": hostname, "http": {"paths": [{"path": "/"}]}}]}}
 
 
-def _request_sites(cluster: Namespace, ingresses: Sequence[Document]) -> dict[str, SiteState]:
-    hostnames = [name for item in ingresses for name in list_hostnames(item)]
+def _request_sites(
+    cluster: Namespace, hostnames: Sequence[str], routes: Mapping[str, Document]
+) -> dict[str, SiteState]:
+    """Request the sites. `routes` has the Ingress of each hostname with a rule for `/`."""
+    ingresses = [_select_hostname(routes.get(name, {}), name) for name in hostnames]
     # Some APIs always return status 400. Unlike a release, a restore does not change which hostnames they accept.
     earlier = {f"{scheme}://{name}": HTTPStatus.BAD_REQUEST for name in hostnames for scheme in ("http", "https")}
-    results = SiteChecker(cluster, earlier).check(ingresses)
+    results = SiteChecker(cluster, earlier, routed_hostnames=routes).check(ingresses)
     pairs = zip(hostnames, results, strict=True)
     return {name: SiteState(name, result.is_served, _describe(result)) for name, result in pairs}
 

@@ -40,6 +40,7 @@ from fairlead_cli.render.rich_console import EscapingConsole
 from fairlead_cli.render.rollouts.revisions import list_data_losses
 from fairlead_cli.update.spec_file import write_control_plane_node
 from fairlead_wire.errors import FairleadError, Invalid, Refused
+from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.kubernetes.spec_text import write_setting
 from fairlead_wire.reasons import Reason
 
@@ -55,6 +56,7 @@ class ServerRestore:
         self.run = self.observer.run
         self._access = self.observer.access
         self._outcome = RestoreOutcome()
+        self._restored_claims: set[str] = set()
 
     def execute(self, is_outage: bool) -> None:
         """Preview the missing steps, prompt once, and perform them. Exits with `INCOMPLETE` if a problem remains."""
@@ -117,7 +119,16 @@ class ServerRestore:
         self.observer.load_context()
 
     def _forget(self, node: nodes_pb2.Node) -> None:
-        self.preview.confirm_if_worse(self.observer.list_copies())
+        copies = self.observer.list_copies()
+        unprotected = sorted(claim for claim, created in copies.items() if created == loss.NO_COPY)
+        if unprotected and self.options.yes and not self.options.allow_no_copy:
+            raise Refused(
+                f"Node {self.options.lost} was not removed, because these volumes have no copy or backup: "
+                f"{', '.join(unprotected)}.",
+                "Start the server again if you can. To continue without these volumes, add --allow-no-copy.",
+                reason=Reason.NODE_NEEDED,
+            )
+        self.preview.confirm_if_worse(copies)
         request = nodes_pb2.ForgetNodeRequest(name=node.name, id=node.id, is_stopped=not self.preview.may_be_running)
 
         def try_to_forget(report: ReportStatus) -> Any:
@@ -135,7 +146,9 @@ class ServerRestore:
     def _restore_projects(self) -> str:
         """Restore the missing volumes, and let their projects start. Return what has failed, or ""."""
         problems = [self._restore_volumes()]
-        self._outcome = self.observer.read_outcome()
+        operations = get_list(self.plan.result, "volumes", "operations")
+        self._restored_claims.update(item["claim"] for item in operations if not item.get("error"))
+        self._outcome = self.observer.read_outcome(self._restored_claims)
         if unnamed := sorted(claim for claim in self._outcome.missing_claims if claim not in problems[0]):
             lost = self.options.lost
             problems.append(f"These volumes were not restored, and are only on {lost}: {', '.join(unnamed)}.")
