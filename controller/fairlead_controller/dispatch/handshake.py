@@ -12,6 +12,7 @@ from fairlead_controller.model.cluster_state import ClusterPhase
 from fairlead_controller.model.event import Event
 from fairlead_controller.model.node import Claim, Node, NodeRecovery
 from fairlead_controller.plan.addresses import get_dns_service_ip
+from fairlead_controller.plan.placement.disk_sizes import defer_disk_sizes
 from fairlead_controller.store.assignment_version import AssignmentVersion
 from fairlead_controller.store.port import Repositories
 from fairlead_wire.errors import Denied
@@ -216,6 +217,7 @@ class _NodeBatch:
         claim = self._repositories.claims.get(node.id)
         get_forwarders = partial(self._get_dns_forwarders, (node.address, reported.address), claim)
         updated = replace(node, facts=merge_facts(node, reported, claim.role if claim else None, get_forwarders))
+        updated = defer_disk_sizes(node, updated, reported) if claim else replace(updated, pending_disks=())
         if (event := make_address_event(node, updated, claim.cluster if claim else "")) is not None:
             self._events.append(event)
         return updated

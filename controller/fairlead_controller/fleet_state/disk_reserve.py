@@ -61,7 +61,7 @@ def read_node_reserve(repositories: Repositories, node: Node) -> DiskReserve:
 def find_node_thresholds(cluster: Cluster, node: Node, role: NodeRole) -> EvictionThresholds:
     """Return the eviction thresholds of a cluster's node."""
     config = cluster.spec.spec
-    is_bounded = has_bounded_reserve(cluster.edition, node.facts)
+    is_bounded = has_bounded_reserve(cluster.edition, node)
     return find_eviction_thresholds(config, find_pool_name(config, node, role), is_bounded)
 
 

@@ -48,7 +48,8 @@ class Node:
     `key_digest` is the hexadecimal SHA-256 of its public key, and `token_id` the join token that it used. `leaves` is
     set once a user has requested its removal from its cluster and then from the fleet. `drain_seconds` is the drain
     timeout, or 0 to remove the node without a drain. `lost` is set for a former etcd member that a restore left out,
-    until its agent has reconnected and removed its components.
+    until its agent has reconnected and removed its components. `pending_disks` has the disk sizes that differ from
+    `facts` until the next apply, by the name of the fact.
     """
 
     id: str
@@ -65,6 +66,7 @@ class Node:
     drain_seconds: int = DEFAULT_DRAIN_SECONDS
     recovery: NodeRecovery = NodeRecovery.NONE
     lost: bool = False
+    pending_disks: tuple[tuple[str, int], ...] = ()
 
     @property
     def address(self) -> str:

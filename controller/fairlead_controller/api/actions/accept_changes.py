@@ -25,6 +25,7 @@ from fairlead_controller.pki.key_rings import generate_version
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.conflicts import Request, check_deletion_allowed
 from fairlead_controller.plan.operations.kinds import KINDS
+from fairlead_controller.plan.placement.disk_sizes import apply_disk_sizes
 from fairlead_controller.plan.status.connectivity_results import find_failed_checks
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.wiring.ports import Clock
@@ -85,6 +86,8 @@ class ChangeAcceptor:
             store_operations(
                 repositories, lifecycle.revise(read_cluster(repositories, plan.cluster), plan.state, plan.is_undo, at)
             )
+        resized = filter(None, map(repositories.nodes.get, plan.resized_ids))
+        repositories.nodes.put_many(apply_disk_sizes(node, plan.state.fleet.get_node(node.id)) for node in resized)
         if plan.unchanged:
             apply_encryption_setting(repositories, plan.cluster, self.clock)
             return self._reapply_revision(repositories, plan)

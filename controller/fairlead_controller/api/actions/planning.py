@@ -58,6 +58,7 @@ from fairlead_controller.plan.operations.conflicts import Request
 from fairlead_controller.plan.operations.effects import Effect, list_revision_effects
 from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.placement import nodes
+from fairlead_controller.plan.placement.disk_sizes import preview_disk_sizes
 from fairlead_controller.plan.recovery.removals import list_running_versions
 from fairlead_controller.plan.rolling_tables import awaits_approval
 from fairlead_controller.plan.rollout import moves as move_planner
@@ -106,6 +107,8 @@ class Plan:
     effects: tuple[Effect, ...] = ()
     release_statuses: Mapping[str, ObservedStatus] = field(default_factory=dict)
     """The status of each Helm release of the newest accepted revision."""
+    resized_ids: frozenset[str] = frozenset()
+    """The nodes that have their pending disk sizes in `state`."""
 
     @property
     def cluster(self) -> str:
@@ -163,9 +166,21 @@ async def compute_plan(
     others = await deps.store.read(lambda repositories: repositories.clusters.all())
     draft = Plan(source, state, base_revision, unchanged, (), "", previous=newest, is_undo=is_undo)
     draft = replace(draft, release_statuses=releases.statuses)
+    if not is_undo and not source.revision:
+        draft = _add_disk_sizes(draft)
     plan = await run_planner(state, _complete_plan, draft, last_applied, others)
     await deps.store.read(lambda repositories: check_plan_effects(repositories, plan))
     return plan
+
+
+def _add_disk_sizes(draft: Plan) -> Plan:
+    """Return the draft in which the cluster's nodes have the disk sizes that their agents last reported."""
+    fleet = draft.state.fleet
+    members = {claim.node_id for claim in fleet.list_claims(draft.cluster)}
+    resized = frozenset(node.id for node in fleet.nodes if node.pending_disks and node.id in members)
+    if not resized:
+        return draft
+    return replace(draft, state=replace(draft.state, fleet=preview_disk_sizes(fleet, resized)), resized_ids=resized)
 
 
 def _check_expected_revision(source: SpecSource, base_revision: int) -> None:

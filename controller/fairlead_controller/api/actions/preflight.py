@@ -337,7 +337,7 @@ async def _check_target(
         pool = find_pool_name(spec, node, target.role)
         case = replace(
             case,
-            eviction=find_eviction_thresholds(spec, pool, has_bounded_reserve(cluster.edition, node.facts)),
+            eviction=find_eviction_thresholds(spec, pool, has_bounded_reserve(cluster.edition, node)),
             runs_pods_in_docker=not request.uses_containerd,
             dns=spec.dns,
             files=cluster.files,

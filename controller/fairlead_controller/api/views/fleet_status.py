@@ -196,7 +196,7 @@ class FleetStatusCollector:
             pool = find_claimed_pool(node, claim, clusters_by_name)
             thresholds = DEFAULT_THRESHOLDS
             if claim and (cluster := clusters_by_name.get(claim.cluster)):
-                thresholds = find_thresholds(cluster.name, pool, has_bounded_reserve(cluster.edition, node.facts))
+                thresholds = find_thresholds(cluster.name, pool, has_bounded_reserve(cluster.edition, node))
             return (
                 node,
                 claim,

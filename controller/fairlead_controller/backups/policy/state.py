@@ -177,7 +177,7 @@ class BackupState:
         image_disk_sizes = {disk.total_bytes for disk in disks if disk.purpose in (DOCKER, CONTAINERD, KUBELET)}
         if self.cluster is None or etcd_disk is None or etcd_disk.total_bytes not in image_disk_sizes:
             return etcd_disk, DiskReserve()
-        is_bounded = node_id in self.nodes and has_bounded_reserve(self.cluster.edition, self.nodes[node_id].facts)
+        is_bounded = node_id in self.nodes and has_bounded_reserve(self.cluster.edition, self.nodes[node_id])
         return etcd_disk, DiskReserve(find_eviction_thresholds(self.cluster.spec.spec, DEFAULT_POOL, is_bounded))
 
     def is_from_later_minor(self, record: SnapshotRecord) -> bool:

@@ -14,6 +14,7 @@ from typing import Any
 
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.node import Node
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
 from fairlead_controller.plan.desired.rendering import split_flag_list
 from fairlead_wire.kubernetes.quantities import PERCENTAGE_PATTERN, QUANTITY_PATTERN, parse_quantity
@@ -61,9 +62,17 @@ class EvictionThresholds:
 DEFAULT_THRESHOLDS = EvictionThresholds(bounded=_BOUNDED_NAMES)
 
 
-def has_bounded_reserve(edition: Edition, facts: Facts) -> bool:
+def has_bounded_thresholds(edition: Edition, facts: Facts) -> bool:
     """Return whether a node's kubelet has bounded default thresholds. Older agents do not report their disks' sizes."""
     return edition >= BOUNDED_EDITION and facts.kubelet_disk_gib > 0
+
+
+def has_bounded_reserve(edition: Edition, node: Node) -> bool:
+    """Return whether the bound holds for a node's current disks. An enlarged one has percentages until an apply."""
+    has_outgrown_percentages = any(
+        getattr(node.facts, name) << 30 <= MAX_COUNTED_BYTES < size << 30 for name, size in node.pending_disks
+    )
+    return has_bounded_thresholds(edition, node.facts) and not has_outgrown_percentages
 
 
 def find_eviction_thresholds(config: ClusterConfig, pool_name: str, is_bounded: bool) -> EvictionThresholds:

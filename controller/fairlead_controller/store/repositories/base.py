@@ -114,9 +114,9 @@ def pairs_from_json(text: str) -> Pairs:
     return tuple((str(name), str(value)) for name, value in json.loads(text))
 
 
-def facts_to_json(facts: Facts) -> str:
-    """Serialize host facts to canonical JSON."""
-    return to_canonical_json(asdict(facts))
+def facts_to_json(facts: Facts, **extra: object) -> str:
+    """Serialize host facts to canonical JSON, with the `extra` fields that are not empty."""
+    return to_canonical_json(asdict(facts) | {name: value for name, value in extra.items() if value})
 
 
 def facts_from_json(text: str) -> Facts:

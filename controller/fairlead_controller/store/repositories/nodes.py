@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any
@@ -142,7 +143,7 @@ def _node_to_row(node: Node) -> SimpleNamespace:
     return SimpleNamespace(
         id=node.id,
         name=node.name,
-        facts_json=facts_to_json(node.facts),
+        facts_json=facts_to_json(node.facts, pending_disks=dict(node.pending_disks)),
         labels_json=pairs_to_json(node.labels),
         wanted_cluster=node.wanted_cluster,
         enrolled_at=node.enrolled_at,
@@ -173,4 +174,5 @@ def _row_to_node(row: Any) -> Node:
         row.drain_seconds,
         NodeRecovery(row.recovery),
         row.lost,
+        tuple(json.loads(row.facts_json).get("pending_disks", {}).items()),
     )

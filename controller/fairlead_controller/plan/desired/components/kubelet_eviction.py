@@ -9,7 +9,7 @@ from fairlead_controller.plan.desired.context import NodeContext
 from fairlead_controller.plan.desired.eviction import (
     compute_threshold_bytes,
     find_eviction_thresholds,
-    has_bounded_reserve,
+    has_bounded_thresholds,
 )
 from fairlead_controller.plan.desired.pool_settings import merge_kubelet_options
 from fairlead_wire.protocol.disk_margin import MAX_COUNTED_BYTES
@@ -25,7 +25,7 @@ def build_eviction_config(node: NodeContext) -> dict[str, Any]:
     """Return the kubelet's settings that bound the default thresholds. A node with small disks needs none."""
     config = node.cluster.spec.spec
     facts = node.facts
-    thresholds = find_eviction_thresholds(config, node.pool, has_bounded_reserve(node.edition, facts))
+    thresholds = find_eviction_thresholds(config, node.pool, has_bounded_thresholds(node.edition, facts))
     image_bytes = (facts.docker_disk_gib if node.runtime == "docker" else facts.containerd_disk_gib) << 30
     hard = {
         f"{name}.available": getattr(thresholds.fit_disk(total_bytes), name)
