@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.host import docker
 from fairlead_testing.lab import postgres_image
 
@@ -108,6 +109,7 @@ time.sleep(1e6)
 
 def build_base_images() -> None:
     """Build the stand-ins for public images in this machine's Docker."""
+    ImageBuilder().load(["nginx"])
     docker.run("load", "--input", str(postgres_image.ensure_image_archive()), timeout=900)
     for name, dockerfile in ((DATABASE_IMAGE, _DATABASE_DOCKERFILE), (PYTHON_IMAGE, _PYTHON_DOCKERFILE)):
         docker.run("build", "--force-rm", "--network=host", "--tag", name, "-", stdin=dockerfile, timeout=900)
