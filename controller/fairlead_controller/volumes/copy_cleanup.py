@@ -14,6 +14,7 @@ from fairlead_controller.model.event import Event
 from fairlead_controller.plan.operations.copy_expiry import (
     UNUSED_SECONDS,
     CopyUse,
+    is_proven_deleted,
     judge_repository,
 )
 from fairlead_controller.plan.operations.copy_space import list_surplus_copies
@@ -49,12 +50,23 @@ class CopyCleaner:
         for path, surplus in _find_surplus(cluster, replace(await self.get_inventory(name), holders=room)).items():
             catalog = await self.holders.require_catalog(get_holder(path))
             async with self.lock(path):
-                await catalog.write(record := (await catalog.read(path)).expire(surplus))
+                record = await catalog.read(path)
+                if not record.expire(surplus).backups:
+                    await self._delete_whole(cluster, record)
+                    continue
+                await catalog.write(record := record.expire(surplus))
             oldest = datetime.fromtimestamp(min(item.created_at for item in record.backups), UTC)
             message = (
                 f"Deleted {len(surplus)} of the copies of volume {record.volume.claim}, because {record.holder} is "
                 f"short of space. Its oldest copy is now from {oldest:%Y-%m-%d %H:%M} UTC."
             )
+            await self._record_deletion(record, message)
+
+    async def _delete_whole(self, cluster: Cluster, record: VolumeRepository) -> None:
+        """Delete the locked repository of a deleted volume, unless a new listing shows that it is needed."""
+        if is_proven_deleted(cluster, await self.list_current(cluster.name), record):
+            await (await self.holders.require_catalog(record.holder)).delete_copies(record.path)
+            message = f"Deleted all copies of volume {record.volume.claim}, because {record.holder} is short of space."
             await self._record_deletion(record, message)
 
     async def _clean_cluster(self, name: str) -> None:

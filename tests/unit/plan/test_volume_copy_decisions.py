@@ -164,6 +164,35 @@ def test_holder_without_room_for_the_next_copy_keeps_only_the_newest(room, surpl
     assert [backup.id for backups in found.values() for backup in backups] == surplus
 
 
+def build_history(name, node, *ages, **newest):
+    """Return a repository on b with one copy of each age in minutes. The oldest copy is the day's first."""
+    copies = [replace(COPY, id=f"{name}-{age}", created_at=NOW - 60 * age) for age in ages]
+    volume = model.Volume(f"default/{name}", f"pvc-{name}", node, f"/{name}")
+    return model.VolumeRepository(f"volumes/lab/b+{name}", volume, (replace(copies[0], **newest), *copies[1:]))
+
+
+@pytest.mark.parametrize(
+    ("missing", "expected"),
+    [
+        (1, {"old-30"}),
+        (2, {"old-30", "live-2"}),
+        (3, {"old-30", "old-20"}),
+        (4, {"old-30", "old-20", "new-10"}),
+        (9, {"old-30", "old-20", "new-10"}),
+    ],
+)
+def test_deleted_volumes_yield_to_the_daily_copies_of_a_live_one(missing, expected):
+    final = {"signature": f"{model.DELETED_PREFIX}1-x"}
+    live = build_history("live", "a", 1, 2, 3)
+    deleted = build_history("new", "a", 10, **final), build_history("old", "a", 20, 30, **final)
+    # One server is gone, and the other has not reported its directories.
+    kept = build_history("lost", "gone", 40), build_history("unmeasured", "c", 50)
+    holder = replace(B, room_bytes=-missing * SIZE)
+    inventory = model.VolumeInventory((live.volume,), (live, *deleted, *kept), holders=(A, holder, C), listed_at=NOW)
+    found = list_surplus_copies(replace(CLUSTER, edition=Edition(Edition.VERSION_0_6 - 1)), inventory, holder)
+    assert {copy.id for copies in found.values() for copy in copies} == expected
+
+
 def test_first_copies_are_spread_over_the_holders():
     directory = SimpleNamespace(node="a", path=VOLUME.path, used_bytes=2 * SIZE)
     inventory = replace(build_inventory((A, B, C)), directories=(directory,))

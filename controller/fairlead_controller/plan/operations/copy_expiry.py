@@ -6,6 +6,7 @@ from enum import Enum, auto
 from math import inf
 
 from fairlead_controller.model.backups.volumes import (
+    DELETED_PREFIX,
     Volume,
     VolumeBackup,
     VolumeInventory,
@@ -46,6 +47,16 @@ def judge_repository(
     if current and _is_superseded(inventory, record, current, now):
         return CopyUse.REPLACED if _is_in_the_way(inventory, record, current.backups[0]) else CopyUse.UNUSED
     return CopyUse.NEEDED if _needs_copies(cluster, inventory, volume) else CopyUse.UNUSED
+
+
+def is_proven_deleted(cluster: Cluster, inventory: VolumeInventory, record: VolumeRepository) -> bool:
+    """Return whether a repository's volume was deleted. A restarted controller has no listing or measurement yet."""
+    volume = record.volume
+    if not inventory.listed_at or inventory.find_volume_name(volume.claim) == volume.name:
+        return False
+    has_final_copy = any(item.signature.startswith(DELETED_PREFIX) for item in record.backups)
+    is_observed = has_final_copy or any(item.node == volume.node for item in inventory.directories)
+    return is_observed and judge_repository(cluster, inventory, record, inventory.listed_at) is CopyUse.UNUSED
 
 
 def list_only_copies(inventory: VolumeInventory, holder: str) -> list[str]:
