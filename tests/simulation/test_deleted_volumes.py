@@ -1,6 +1,6 @@
 """The final copies of deleted volumes, with the real teardown script and the rounds of the real `VolumeManager`."""
 
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import grpc
 import pytest
@@ -8,6 +8,8 @@ import pytest
 from fairlead.api.v1 import volumes_pb2
 from fairlead.api.v1.volumes_pb2_grpc import VolumeServiceStub
 from fairlead_agent.volumes import space
+from fairlead_controller.volumes import manager
+from fairlead_controller.volumes.final_copies import FinalCopier
 from fairlead_controller.volumes.repository import ResticRepository
 from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME, run_scenario
 from fairlead_testing.simulation.volumes.copies import CopyScenario
@@ -158,6 +160,53 @@ def test_directory_without_a_verified_copy_stays_until_a_limit(simulate, monkeyp
             monkeypatch.setattr(space, "compute_usable_bytes", lambda *_: -1)
         await user.skip_time(1000 if limit == "week" else 400)
         assert not list_directories(user)
+
+    simulate(test)
+
+
+def list_event_kinds(user):
+    store = user.fleet.controller.subsystems.deps.store
+    return store.read(lambda stored: [item.kind for item in stored.events.list_after(0, limit=1000)])
+
+
+def test_short_holder_deletes_the_final_copy(simulate):
+    async def test(user):
+        await user.wait_for_copy()
+        await delete_volumes(user)
+        await wait_until_discarded(user)
+        await user.skip_time(600)
+        assert user.list_snapshots()
+        fill_holders(user)
+        await user.skip_time(600)
+        await user.open_planner()  # Without a storage add-on, nothing else lists the cluster again.
+        await user.skip_time(0)
+        assert not user.list_snapshots()
+        assert "volume-copies-deleted" in await list_event_kinds(user)
+
+    simulate(test)
+
+
+def test_discarding_an_unknown_directory_records_an_event(simulate, monkeypatch):
+    async def test(user):
+        fill_holders(user)
+        await user.open_planner()
+        user.fleet.controller.kill()  # Only its memory has the claim.
+        await delete_volumes(user)
+        monkeypatch.setattr(space, "compute_usable_bytes", lambda *_: -1)
+        user.fleet.controller.start()
+        await user.skip_time(600)
+        await wait_until_discarded(user)
+        assert "volume-final-copy-abandoned" in await list_event_kinds(user)
+
+    simulate(test)
+
+
+def test_failed_round_is_logged(simulate, monkeypatch):
+    async def test(user):
+        monkeypatch.setattr(FinalCopier, "run_round", AsyncMock(side_effect=Refused("Restoring.")))
+        monkeypatch.setattr(manager, "_log", log := Mock())
+        await user.skip_time(60)
+        assert any(call.kwargs.get("error") == "Restoring." for call in log.warning.call_args_list)
 
     simulate(test)
 

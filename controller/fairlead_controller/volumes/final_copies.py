@@ -206,7 +206,7 @@ class FinalCopier:
             if not (is_short or is_overdue(deletion, deletions, cutoff)):
                 return
         await access.run_step(directory.node, target, DISCARD_TIMEOUT_SECONDS, copy=directory.name, discard=True)
-        if failure:
+        if step is not Step.DISCARD:
             await self._record(access, directory, "volume-final-copy-abandoned", f"Discarded {subject} without a copy.")
 
     async def _record(self, access: ClusterAccess, directory: VolumeCopy, kind: str, message: str) -> None:

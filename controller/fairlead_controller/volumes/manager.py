@@ -464,9 +464,11 @@ class VolumeManager:
 
     async def _copy_deleted(self, cluster: Cluster) -> None:
         if cluster.phase is ClusterPhase.ACTIVE:
-            with suppress(FairleadError):  # the next round tries again
+            try:
                 access = await ClusterAccess.open(self._deps, cluster.name)
                 await self.get_final_copier(cluster.name).run_round(access, await self.get_inventory(cluster.name))
+            except FairleadError as error:  # the next round tries again
+                _log.warning("cannot copy or discard deleted volumes", cluster=cluster.name, error=error.message)
 
     async def _open_planner_for_deletion(self, cluster: str) -> VolumePlanner:
         """Return a planner with a fresh inventory. Raises `FairleadError` if a restore forbids deleting data now."""

@@ -61,11 +61,23 @@ def test_agent_finds_and_discards_the_renamed_directory(tmp_path, name, generati
     assert not list(list_copies(tmp_path))
 
 
-@pytest.mark.parametrize(("name", "free_kib"), [(NAME, MIN_FREE_KIB - 1), ("custom", MIN_FREE_KIB)])
-def test_directory_is_removed_on_a_full_disk_or_if_no_agent_would_list_it(tmp_path, name, free_kib):
-    (tmp_path / name / "data").mkdir(parents=True)
-    tear_down(tmp_path / name, NOW, free_kib)
+def test_directory_is_removed_if_no_agent_would_list_it(tmp_path):
+    (tmp_path / "custom" / "data").mkdir(parents=True)
+    tear_down(tmp_path / "custom", NOW)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("total_gib", "threshold", "limit_kib"),
+    [(40, "", 6 << 20), (2048, "", 15 << 20), (40, "1Gi", 1 << 20), (200, "12.5%", 25 << 20), (40, "0%", MIN_FREE_KIB)],
+)
+def test_directory_is_removed_below_the_eviction_threshold(tmp_path, total_gib, threshold, limit_kib):
+    hard = dict.fromkeys(("nodefs.available", "imagefs.available"), threshold)
+    components = {"kubelet": {"config": {"evictionHard": hard}}} if threshold else {}
+    for free_kib in (limit_kib - 1, limit_kib):
+        (tmp_path / NAME / "data").mkdir(parents=True)
+        tear_down(tmp_path / NAME, NOW, free_kib, total_gib << 20, components=components)
+        assert bool(list(tmp_path.iterdir())) == (free_kib == limit_kib)
 
 
 @pytest.mark.parametrize(

@@ -8,21 +8,25 @@ from fairlead_controller.model import addons
 from fairlead_controller.model.backups.volumes import DELETED_PREFIX
 from fairlead_controller.model.cluster_spec import ClusterConfig
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.pools import DEFAULT_POOL
 from fairlead_controller.model.spec_sections.addons import LocalStorage
 from fairlead_controller.plan.desired.addons import local_path
 from fairlead_controller.plan.desired.addons.definition import AddonDefinition
 from fairlead_controller.plan.desired.context import ClusterContext, NodeContext
+from fairlead_controller.plan.desired.eviction import compute_threshold_bytes, find_eviction_thresholds
 from fairlead_controller.plan.k8s_objects import (
     Document,
     add_annotations,
 )
 from fairlead_wire.errors import Problem
+from fairlead_wire.protocol.disk_margin import MAX_COUNTED_BYTES
 from fairlead_wire.protocol.volumes import COPIES_DIRECTORY, COPY_NAME_LENGTH, VOLUME_DIRECTORY
 
 NAMESPACE = "fairlead-local-storage"
 DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
 MIN_FREE_KIB = 256 * 1024
-"""With less free space, a deleted volume is removed at once. The full disk may have stopped the controller."""
+"""The lower bound of the free space that a renamed directory requires, whatever the eviction thresholds are."""
+_LARGEST_DISK_BYTES = 1 << 60
 # The controller copies and discards the renamed directory. Its generation exceeds those of all earlier copies.
 _RENAME_SCRIPT = f"""\
 name=${{VOL_DIR##*/}}
@@ -30,7 +34,7 @@ copies=${{VOL_DIR%/*}}/{COPIES_DIRECTORY}
 prefix=$copies/$(printf %.{COPY_NAME_LENGTH}s "$name")
 target=$prefix.{DELETED_PREFIX}$(date +%s)-$(printf %.8s "${{name#pvc-}}")
 if echo "$name" | grep -Eqx '{VOLUME_DIRECTORY.pattern}' && [ -d "$VOL_DIR" ] && [ ! -L "$VOL_DIR" ] &&
-  [ $(($(stat -f -c '%a * %S / 1024' "${{VOL_DIR%/*}}/"))) -ge {MIN_FREE_KIB} ] && mkdir -m 0700 -p "$copies" &&
+  has_space "${{VOL_DIR%/*}}/" && mkdir -m 0700 -p "$copies" &&
   echo $(($(grep -sx '[0-9][0-9]*' "$prefix.generation" || echo 0) + 1)) > "$target.generation" &&
   mv "$VOL_DIR" "$target"
 then
@@ -39,12 +43,36 @@ fi
 """
 
 
+def build_rename_script(spec: ClusterConfig) -> str:
+    """Return the script that renames a deleted volume's directory, unless its disk is below an eviction threshold.
+
+    Such a disk must be freed at once, because the evictions may have stopped the controller.
+    """
+    thresholds = find_eviction_thresholds(spec, DEFAULT_POOL, True)
+    conditions = [f"[ $free -ge {MIN_FREE_KIB} ]"]
+    for name in ("nodefs", "imagefs"):
+        threshold = getattr(thresholds, name)
+        limit = str(compute_threshold_bytes(threshold, _LARGEST_DISK_BYTES) >> 10)
+        if threshold.endswith("%"):
+            size = "counted" if name in thresholds.bounded else "total"
+            limit = f"$(({size} * {compute_threshold_bytes(threshold, 10_000)} / 10000))"
+        conditions.append(f"[ $free -ge {limit} ]")
+    return f"""\
+has_space() {{
+  free=$(($(stat -f -c '%a * %S / 1024' "$1")))
+  total=$(($(stat -f -c '%b * %S / 1024' "$1")))
+  counted=$((total < {MAX_COUNTED_BYTES >> 10} ? total : {MAX_COUNTED_BYTES >> 10}))
+  {" && ".join(conditions)}
+}}
+{_RENAME_SCRIPT}"""
+
+
 def build(cluster: ClusterContext, nodes: Sequence[NodeContext]) -> Iterator[Document]:
     """Yield the Kubernetes objects of the local storage add-on."""
     settings = cluster.spec.spec.addons.local_storage or LocalStorage()
     path_config = {"nodePathMap": [{"node": "DEFAULT_PATH_FOR_NON_LISTED_NODES", "paths": [settings.path]}]}
     has_final_copies = cluster.cluster.edition >= Edition.VERSION_0_7 and not cluster.spec.spec.disables_volume_copies
-    rename = _RENAME_SCRIPT if has_final_copies else ""
+    rename = build_rename_script(cluster.spec.spec) if has_final_copies else ""
     yield from local_path.build_provisioner_objects(
         cluster, NAMESPACE, "local-path", path_config, before_removal=rename
     )
