@@ -280,7 +280,7 @@ class _Planner:
         if self._release.origin and step.kind == "Ingress" and step.action is Action.DELETE:
             step = replace(step, needs_consent=True)  # The user of a rollback expects other code, not other hostnames.
         undo = _UNDO_BY_ACTION.get(step.action, Undo.NOTHING)
-        if undo and (step.kind in (CLAIM, "Secret") or self._history.current is None):
+        if undo and (step.kind in (CLAIM, "Secret") or self._history.current is None or self._release.is_restore):
             return replace(step, undo=Undo.KEEP)
         if undo and step.action is not Action.DELETE and self._upgrades_data(step.documents[0]):
             return replace(step, undo=Undo.KEEP_IMAGE)

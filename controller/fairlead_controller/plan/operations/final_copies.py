@@ -19,6 +19,7 @@ from fairlead_controller.model.backups.volumes import (
 )
 from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.plan.operations.copy_placement import has_disabled_copies, wants_copies
+from fairlead_wire.protocol.task import compute_digest
 
 TOGETHER_SECONDS = 600.0
 """The volumes of a namespace that are deleted within this time count as deleted at one instant."""
@@ -114,7 +115,7 @@ def describe_final_copy(
     earlier = (item.created_at + 1 for _, item in inventory.list_backups(volume.claim, volume.name))
     return {
         "created_at": min(now, max((directory.deleted_at, *earlier))),
-        "group": groups[0] if groups else directory.operation_id,
+        "group": groups[0] if groups else compute_digest(f"{volume.claim} {directory.name}".encode())[:16],
         "partners": tuple(sorted(together.keys() & partners)),
         "generation": directory.generation,
         "signature": directory.name,
