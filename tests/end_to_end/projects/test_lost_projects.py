@@ -122,11 +122,12 @@ def team(tmp_path_factory):
     directory = tmp_path_factory.mktemp("lost")
     provide = partial(provide_wheel_and_bundle, bundle_options=["--no-compress"])
     with open_workstation(LAB, provide, disk_mebibytes=200 * 1024) as user:
-        for node in LAB.nodes:
-            fill_disk(node, 0.82)
         cluster = InstalledCluster(Lab(LAB.name, 3), user)
-        cluster.install("fairlead install --bundle fairlead.tar")
-        (user.home / "fairlead.tar").unlink()
+        if (user.home / "fairlead.tar").exists():  # A kept lab is already installed.
+            for node in LAB.nodes:
+                fill_disk(node, 0.82)
+            cluster.install("fairlead install --bundle fairlead.tar")
+            (user.home / "fairlead.tar").unlink()
         for node in cluster.nodes:
             run_on_server(node, "ufw allow 7070/tcp")  # for the login
         shutil.copytree(user.home / ".config", directory / "deployer/.config")
@@ -172,8 +173,8 @@ def test_second_admin_brings_every_site_back_with_one_command(team):
             shop.run("fairlead deploy")
             notes = team.deploy("notes", NOTES)
         team.deploy("static", STATELESS)
-        team.request("shop", "/order/first")
-        team.request("shop", "/upload/photo")
+        for path in ("/order/first", "/upload/photo"):
+            assert fetch_page(get_server_address(LAB, lost), f"shop.{ZONE}", 30, path)
         page = team.request("notes")
         shop.run("fairlead app backup")
         notes.run("fairlead app backup")
