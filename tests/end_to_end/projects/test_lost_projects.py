@@ -128,7 +128,7 @@ def team(tmp_path_factory):
                 fill_disk(node, 0.82)
             cluster.install("fairlead install --bundle fairlead.tar")
             (user.home / "fairlead.tar").unlink()
-        for node in cluster.nodes:
+        for node in filter(docker.is_running, cluster.nodes):
             run_on_server(node, "ufw allow 7070/tcp")  # for the login
         shutil.copytree(user.home / ".config", directory / "deployer/.config")
         colleague = Developer(directory / "colleague", "work")

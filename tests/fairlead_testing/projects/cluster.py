@@ -78,6 +78,7 @@ class Cluster:
         self.started = []
         self.data_images = defaultdict(list)
         self.contents = defaultdict(list)
+        self.migrations_without_database = 0
         self.violations = []
         self.visited = ""
         self.visits = Counter()
@@ -333,11 +334,16 @@ class Cluster:
             if "started" not in times:
                 times["started"] = self.now
                 if get_label(pod, SERVICE_LABEL) == "migrate":
-                    self.contents["db"].append(container["image"])
+                    self._migrate(container["image"])
                 for claim in list_writable_claims(spec) & self.objects["PersistentVolumeClaim"].keys():
                     self.objects["PersistentVolumeClaim"][claim]["spec"]["volumeName"] = claim
                 self.started.append((get_label(pod, SERVICE_LABEL), container["image"]))
             self._run_container(pod, container)
+
+    def _migrate(self, image):
+        self.contents["db"].append(image)
+        writers = (pod for pod in self.objects["Pod"].values() if "db" in list_writable_claims(pod["spec"]))
+        self.migrations_without_database += not any(map(is_pod_ready, writers))
 
     def _run_container(self, pod, container):
         age = self._get_age(pod)

@@ -50,6 +50,7 @@ class VolumeService:
         for name in self._volumes:
             self._install(name, self._saved[instant + name])
         self.cluster.objects["Pod"].clear()
+        self.cluster.run_for(1)
 
     def _read(self, name):
         annotations = tuple(get_annotations(self.cluster.objects[CLAIM][name]).items())

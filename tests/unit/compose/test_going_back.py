@@ -169,6 +169,7 @@ def test_migration_that_a_lost_server_has_undone_runs_again(user, cluster, comma
     user.volumes.lose_server(point.point_id)
     result = user.deploy(build_shop(2)) if command == "deploy" else user.fit()
     assert (result.error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
+    assert not cluster.migrations_without_database
     assert user.deploy(build_shop(2)).state == "unchanged"
 
 

@@ -21,7 +21,7 @@ from fairlead_cli.deploy.decisions.changes import (
     runs_job,
 )
 from fairlead_cli.deploy.decisions.holds import Hold, list_holds
-from fairlead_cli.deploy.decisions.marks import list_missing_jobs
+from fairlead_cli.deploy.decisions.marks import is_restored, list_missing_jobs
 from fairlead_cli.deploy.decisions.releases import (
     CLAIM,
     PRUNED_KINDS,
@@ -196,6 +196,11 @@ class _Planner:
         """Return whether the release waits for a step. A service that it does not change must not fail it."""
         if step.kind != "Deployment":
             return step.action is Action.RUN
+        claims = (
+            self._observed.live.get((CLAIM, name), {}) for name in list_claims(get_pod_template(step.documents[0]))
+        )
+        if any(map(is_restored, claims)):  # The restore has replaced its pod, and a job can need it.
+            return True
         return step.is_change or self._history.is_interrupted or self._previous.get(step.key) != step.documents[0]
 
     def _stop_other_writers(self, steps: Sequence[Step]) -> Iterator[Step]:
