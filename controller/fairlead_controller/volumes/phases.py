@@ -274,7 +274,10 @@ class PhaseRunner:
             if operation.action is VolumeAction.RESTORE and operation.expires:  # The user has chosen this copy.
                 marks[INCOMPLETE_ANNOTATION] = None
             elif operation.action is VolumeAction.RESTORE and operation.source_node not in self.access.members:
-                marks[RESTORED_ANNOTATION] = LOST_NODE_PREFIX + operation.source_node
+                # A user's own restore since the last release can have undone a migration, which must not run again.
+                earlier = dict(operation.target.annotations).get(RESTORED_ANNOTATION, LOST_NODE_PREFIX)
+                if earlier.startswith(LOST_NODE_PREFIX):
+                    marks[RESTORED_ANNOTATION] = LOST_NODE_PREFIX + operation.source_node
             await self.access.request("PATCH", get_claim_path(operation.claim), {"metadata": {"annotations": marks}})
         if operation.starts_empty:
             patch = {"metadata": {"annotations": {RESET_ANNOTATION: operation.id}}}

@@ -183,6 +183,15 @@ def test_later_run_copies_the_restored_data_before_its_migration(user, makes_cop
     assert [purpose for purpose, _ in user.volumes.instants[earlier:]] == [*purposes, "after-change"]
 
 
+def test_missing_migration_is_tried_again_after_a_failure(user, cluster):
+    point = copy_now(user)
+    user.deploy(build_shop(2))
+    user.volumes.lose_server(point.point_id)
+    user.volumes.error = "The disk is full."
+    assert user.fit(makes_copies=True).error
+    assert (user.fit().error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
+
+
 def test_lost_server_with_a_current_copy_causes_no_release(user, cluster):
     user.volumes.lose_server(copy_now(user).point_id)
     assert (user.fit().error, len(user.history.releases), cluster.contents["db"]) == (None, 1, ["shop:1"])

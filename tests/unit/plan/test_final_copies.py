@@ -140,3 +140,9 @@ def test_final_copy_is_the_newest_although_the_clock_of_its_node_is_behind():
 def test_node_keeps_a_bounded_number_of_directories():
     deletions = [delete("ci/job", NOW + number) for number in range(MAX_KEPT_PER_NODE + 1)]
     assert [item for item in deletions if is_overdue(item, deletions, 0)] == deletions[:1]
+
+
+def test_eviction_threshold_does_not_apply_to_a_dedicated_disk(tmp_path):
+    (tmp_path / NAME / "data").mkdir(parents=True)
+    tear_down(tmp_path / NAME, NOW, MIN_FREE_KIB, 100 << 20, addons={"localStorage": {"path": "/srv/volumes"}})
+    assert list(tmp_path.iterdir())

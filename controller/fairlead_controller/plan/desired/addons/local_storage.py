@@ -46,11 +46,13 @@ fi
 def build_rename_script(spec: ClusterConfig) -> str:
     """Return the script that renames a deleted volume's directory, unless its disk is below an eviction threshold.
 
-    Such a disk must be freed at once, because the evictions may have stopped the controller.
+    Such a disk must be freed at once, because the evictions may have stopped the controller. Another path than the
+    default is usually a dedicated disk, on which the kubelet evicts nothing.
     """
     thresholds = find_eviction_thresholds(spec, DEFAULT_POOL, True)
     conditions = [f"[ $free -ge {MIN_FREE_KIB} ]"]
-    for name in ("nodefs", "imagefs"):
+    has_default_path = (spec.addons.local_storage or LocalStorage()).path == LocalStorage().path
+    for name in ("nodefs", "imagefs") if has_default_path else ():
         threshold = getattr(thresholds, name)
         limit = str(compute_threshold_bytes(threshold, _LARGEST_DISK_BYTES) >> 10)
         if threshold.endswith("%"):
