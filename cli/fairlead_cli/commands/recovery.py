@@ -76,7 +76,14 @@ def restore(options: RestoreOptions) -> None:
     from fairlead_cli.commands.lost_server.steps import ServerRestore  # slow to import
 
     with ExitStack() as connections, add_global_options(context):
-        ServerRestore(options, connections).execute(bool(situation.outage))
+        attempt = ServerRestore(options, connections)
+        try:
+            attempt.execute(bool(situation.outage))
+        except Refused:
+            # A controller that is busy with the restores of an interrupted run can miss one connection's deadline.
+            if not situation.outage or attempt.plan.changes or _read_situation(context).outage:
+                raise
+            ServerRestore(options, connections).execute(False)
 
 
 def _run_menu(context: typer.Context, situation: Situation, output: OutputFormat) -> None:

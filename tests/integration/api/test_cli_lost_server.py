@@ -634,6 +634,13 @@ def test_new_server_with_the_lost_name_is_refused(world, lose, restore, fairlead
     assert restore("--dry-run", "--with", "admin@new").code == 1
 
 
+def test_controller_that_was_only_slow_is_used_instead_of_a_refusal(world, lose, restore, takeover, monkeypatch):
+    lose("lab-2")
+    monkeypatch.setattr(recovery, "_read_situation", Mock(side_effect=[Situation(outage="slow"), Situation()]))
+    monkeypatch.setattr(observations, "read_lost_node_view", lambda *_: LostNodeView())
+    assert DATA.claim in json.loads(restore("--dry-run", "-o", "json").out)["changes"]["Volumes"][0]
+
+
 def test_snapshot_restore_is_suggested_if_no_api_server_responds(world, restore, takeover, monkeypatch):
     monkeypatch.setattr(observations, "read_lost_node_view", lambda *_: LostNodeView())
     assert "backup snapshot restore" in restore("--dry-run").err
