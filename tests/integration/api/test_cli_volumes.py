@@ -108,7 +108,7 @@ def test_a_stuck_move_can_be_interrupted_and_canceled(
             "fairlead_cli.framework.volume_operations.print_err", lambda line: "No bucket." in line and interrupt()
         )
         result = fairlead("volume", "move", DATA.claim, "--to", "lab-3", "-y")
-        watch, cancel = re.findall("`fairlead volume (.+?)`", result.err)
+        watch, cancel = re.findall("`fairlead volume (.+?)`", result.err)[-2:]
         assert (result.code, fairlead("volume", *watch.split()).code) == (130, 130)
     assert read_json(fairlead, f"{cancel} --dry-run")["operations"][0]["phase"] == "stage"
     assert read_json(fairlead, f"{cancel} -y")["operations"][0]["phase"] == "failed"

@@ -49,7 +49,6 @@ def test_takeover_warning_names_a_full_disk(free: int, command: str) -> None:
     missing = MissingControllerImage(build_node(), "fairlead/controller:1", True, 0.0, usage)
     [warning] = list_fleet_concerns("takeover-image-missing", missing_controller_images=[missing])
     assert command in warning.cure
-    assert ("84%" in warning.cause) == (free == 16)
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from fairlead_cli.install.spec import read_name_and_kubernetes_release
 from fairlead_cli.kubeconfigs import credential_cache, credential_fallback, credential_plugin, emergency_kubeconfig
 from fairlead_cli.local_state import contexts
 from fairlead_cli.local_state.image_origin import read_image_origin
+from fairlead_cli.local_state.recovery_files import get_recovery_directory
 from fairlead_cli.main import main
 from fairlead_controller.plan.validation.component_options import get_no_schemas
 from fairlead_controller.spec import source as sources
@@ -58,7 +59,7 @@ def test_context_and_recovery_files_of_the_server_are_found(home, server):
     [context] = list_fleet_contexts(fleet_id)
     assert context.name == contexts.current_name()
     assert workstation.get_emergency_path(FleetAccess("", cluster="main", context=context)).exists()
-    key = workstation.get_recovery_directory(fleet_id) / "seal.key"
+    key = get_recovery_directory(fleet_id) / "seal.key"
     assert key.read_bytes() == b64decode(server.read("read_encryption_key"))
     assert not workstation.is_used_by_other_fleet("main", fleet_id)
     assert workstation.is_used_by_other_fleet("main", "other")

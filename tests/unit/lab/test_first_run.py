@@ -178,7 +178,11 @@ def test_nothing_is_built_or_started_before_the_preflight_checks_pass():
 )
 def test_quick_lab_omits_only_addons_that_must_be_compiled(tmp_path, monkeypatch, origin, addons):
     monkeypatch.setenv("FAIRLEAD_CACHE", str(tmp_path / "cache"))
-    assert choose_quick_addons(LAB, ImageSource(origin=origin)) is addons
+    source = ImageSource(origin=origin)
+    assert choose_quick_addons(LAB, source) is AddonSet.BASIC, "Traefik is always compiled"
+    estimate = source.estimate_cost
+    monkeypatch.setattr(ImageSource, "estimate_cost", lambda _, names: estimate([n for n in names if n != "traefik"]))
+    assert choose_quick_addons(LAB, source) is addons
     settings.save_addons(LAB, addons)
     notes = " ".join(messages.format_notes(LAB, select_images(addons, (), can_defer=True)))
     assert ("lab up --name spare --addons all" in notes) is (addons is AddonSet.BASIC)
