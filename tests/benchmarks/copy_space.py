@@ -107,7 +107,9 @@ async def _create_due_copy(bench: DataPath, repository: ResticRepository, volume
     )
     holder = CopyHolder(operation.holder, int(await repository.catalog.measure_room()))
     inventory = VolumeInventory((volume,), repository.catalog.list_all_cached(), holders=(holder,))
-    assert list_due_copies(CLUSTER, inventory, bench.deps.clock.now()) == [volume.claim], "the disk may be too full"
+    assert list(list_due_copies(CLUSTER, inventory, bench.deps.clock.now())) == [volume.claim], (
+        "the disk may be too full"
+    )
     while operation.is_running:
         [operation] = await GroupRunner(access, [PhaseRunner(access, operation, open_repository)], {}).run()
     assert not operation.error, operation.error

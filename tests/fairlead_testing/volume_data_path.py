@@ -76,6 +76,9 @@ class DataPath:
     async def list_users(self, volume: Volume) -> list[VolumeUser]:
         return self.pods
 
+    async def read_mark(self, volume: Volume) -> str:
+        return volume.mark
+
     async def has_directory(self, node: str, volume: Volume, copy: str = "") -> bool:
         return (await self.run_step(node, volume, copy=copy)).exists
 

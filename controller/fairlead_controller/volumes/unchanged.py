@@ -59,5 +59,5 @@ def _is_current(source: BackupSource, parent: VolumeBackup, group: Sequence[Back
     has_same_context = {*parent.partners} == {*source.list_partners(group)} and parent.mark == source.details.get(
         "mark", ""
     )
-    is_scheduled = parent.purpose is source.details.get("purpose") is CopyPurpose.SCHEDULED
+    is_scheduled = parent.purpose is source.details.get("purpose", CopyPurpose.SCHEDULED) is CopyPurpose.SCHEDULED
     return has_same_files and has_same_context and is_scheduled and bool(parent.verified_at)
