@@ -174,7 +174,7 @@ class Deployment:
     def _choose_images(self) -> dict[str, Image]:
         history = self._history
         current = history.current
-        if current and history.is_interrupted:  # A store keeps the image that has last run on its data.
+        if current and history.is_interrupted:  # A store keeps the image that last used its data.
             current, _ = keep_store_images(
                 current, history, find_data_images(history, observe_settled(self._namespace, history))
             )

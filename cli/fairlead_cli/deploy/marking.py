@@ -22,7 +22,7 @@ def mark_claims(
     stores: DataImages,
     jobs: Sequence[Document] = (),
 ) -> None:
-    """Record that a recorded release and these stores run on these claims, and that these jobs have completed."""
+    """Annotate each claim with the release, the store images and the completed jobs that match its data."""
     for claim in claims:
         mark = compute_mark(claim, history, release, stores, jobs)
         if mark != read_mark(claim) or is_restored(claim):

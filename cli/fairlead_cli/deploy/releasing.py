@@ -121,7 +121,7 @@ class Releaser:
         risks = [] if current else [*draft.risks, *list_downgrades(release, self._history), *traffic.warnings]
         lacking = () if current or release.jobs else list_missing_jobs(self._history, release, observed)
         if names := ", ".join(get_label(job, SERVICE_LABEL) for job in lacking):
-            risks.append(f"That release's {names} has not run on the present data, and a rollback runs no job.")
+            risks.append(f"The current data is missing the changes from {names}, and a rollback does not run jobs.")
         description = release.description or summarize_steps(steps)
         number = self._choose_number(release, any(map(is_restored, observed.select(CLAIM))))
         release = current or replace(release, number=number, user=self._session.user, description=description)

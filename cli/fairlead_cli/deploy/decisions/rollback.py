@@ -49,7 +49,7 @@ def draft_rollback(history: Releases, number: int, observed: Observation) -> tup
 def draft_restore(
     history: Releases, observed: Observation, keeps_release: bool
 ) -> tuple[ProjectRelease, list[Note]] | None:
-    """Return the release that fits restored data, with its jobs if the data lacks one. None if there is no release.
+    """Return the release to deploy after a restore, or None. It includes its jobs if a migration is missing.
 
     Data from the middle of an unfinished release needs that release, even with `keeps_release`.
     """
@@ -91,7 +91,7 @@ def _repeat(
     if history.current and not _list_policies(target):  # A release by version 0.6.0 must not open the project again.
         target = replace(target, stages=[_list_policies(history.current), *target.stages])
     draft, kept = _return_to(target, history, observed, runs_jobs)
-    notes = [Note(STORE_KEPT, name, "It keeps the image that has last run on its data.") for name in kept]
+    notes = [Note(STORE_KEPT, name, "It keeps the image that last used its data.") for name in kept]
     return replace(draft, stages=_move_routes_first(draft.stages, observed.live)), notes
 
 
