@@ -121,7 +121,7 @@ class Executor:
             operations = self._copies.start(CopyPurpose.BEFORE_RELEASE, self._release.number)
             self._copies.wait(operations, capture_seconds=self._waiter.timeout)
         except FairleadError as error:
-            fix = f"{error.next_step} To release without a copy, add `--no-copy`.".lstrip()
+            fix = f"{error.next_step} To release without a copy, run `fairlead deploy --no-copy`.".lstrip()
             raise WorkloadFailure(
                 step.service, COPY_FAILED, f"the copy of the volumes failed. {error.message}", fix
             ) from None
