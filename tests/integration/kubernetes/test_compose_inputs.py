@@ -12,6 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 from fairlead_cli.commands import app as app_commands
+from fairlead_cli.commands import app_projects
 from fairlead_cli.deploy.compose import ComposeOptions, open_compose
 from fairlead_cli.deploy.decisions.releases import ProjectRelease
 from fairlead_cli.deploy.deployment import HostChanges, translate_offline
@@ -276,7 +277,7 @@ def test_app_command_refuses_the_project_of_another_repository(enter, monkeypatc
         namespace = Namespace(Cluster(), "shop")
         History(namespace).begin(ProjectRelease(1, [], {}, {}, "salt", inputs))
         session = SimpleNamespace(api=namespace.api, own_namespaces=["shop"], open_namespace=lambda _: namespace)
-        monkeypatch.setattr(app_commands, "open_session", lambda *_, **__: session)
+        monkeypatch.setattr(app_projects, "open_session", lambda *_, **__: session)
         name, *arguments = command.split()
         error = CliRunner().invoke(app_commands.app, [name, *options, *arguments]).exception
         assert isinstance(error, FairleadError)  # The project has no service, volume or earlier release.
