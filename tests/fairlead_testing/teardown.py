@@ -9,9 +9,17 @@ from fairlead_controller.plan.desired.addons import local_path, local_storage
 from fairlead_testing.planner.world import build_spec
 
 
-def tear_down(directory: Path, now: float, free_kib: int = 1 << 30, total_kib: int = 1 << 30, **overrides: Any) -> None:
+def tear_down(
+    directory: Path,
+    now: float,
+    free_kib: int = 1 << 30,
+    total_kib: int = 1 << 30,
+    is_dedicated: bool = False,
+    **overrides: Any,
+) -> None:
     """Run the script as its helper pod does, with this time, disk and spec."""
     fakes = f"date() {{ echo {int(now)}; }}\n"
-    fakes += f"stat() {{ case $3 in %a*) echo {free_kib};; *) echo {total_kib};; esac; }}\n"
+    sizes = f"%a*) echo {free_kib};; *%c) echo {'$4' if is_dedicated else 'shared'};; *) echo {total_kib};;"
+    fakes += f"stat() {{ case $3 in {sizes} esac; }}\n"
     script = fakes + local_storage.build_rename_script(build_spec(**overrides).spec) + local_path._TEARDOWN_SCRIPT
     subprocess.run(["sh", "-c", script], env={"PATH": os.defpath, "VOL_DIR": str(directory)}, check=True)

@@ -16,6 +16,7 @@ from fairlead_controller.model.backups.volumes import (
     VolumeRepository,
 )
 from fairlead_controller.model.edition import Edition
+from fairlead_controller.model.spec_sections.addons import LocalStorage
 from fairlead_controller.plan.desired.addons.local_storage import MIN_FREE_KIB
 from fairlead_controller.plan.operations.final_copies import (
     MAX_KEPT_PER_NODE,
@@ -142,7 +143,9 @@ def test_node_keeps_a_bounded_number_of_directories():
     assert [item for item in deletions if is_overdue(item, deletions, 0)] == deletions[:1]
 
 
-def test_eviction_threshold_does_not_apply_to_a_dedicated_disk(tmp_path):
+@pytest.mark.parametrize("path", ["/srv/volumes", LocalStorage().path])
+@pytest.mark.parametrize("is_dedicated", [False, True])
+def test_eviction_threshold_does_not_apply_to_a_dedicated_disk(tmp_path, path, is_dedicated):
     (tmp_path / NAME / "data").mkdir(parents=True)
-    tear_down(tmp_path / NAME, NOW, MIN_FREE_KIB, 100 << 20, addons={"localStorage": {"path": "/srv/volumes"}})
-    assert list(tmp_path.iterdir())
+    tear_down(tmp_path / NAME, NOW, MIN_FREE_KIB, 100 << 20, is_dedicated, addons={"localStorage": {"path": path}})
+    assert bool(list(tmp_path.iterdir())) == is_dedicated

@@ -27,6 +27,8 @@ DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
 MIN_FREE_KIB = 256 * 1024
 """The lower bound of the free space that a renamed directory requires, whatever the eviction thresholds are."""
 _LARGEST_DISK_BYTES = 1 << 60
+_WATCHED_PATHS = {"nodefs": "/dev/termination-log", "imagefs": "/"}
+"""For each filesystem with an eviction threshold, a path in the helper pod that is stored on it."""
 # The controller copies and discards the renamed directory. Its generation exceeds those of all earlier copies.
 _RENAME_SCRIPT = f"""\
 name=${{VOL_DIR##*/}}
@@ -46,20 +48,20 @@ fi
 def build_rename_script(spec: ClusterConfig) -> str:
     """Return the script that renames a deleted volume's directory, unless its disk is below an eviction threshold.
 
-    Such a disk must be freed at once, because the evictions may have stopped the controller. Another path than the
-    default is usually a dedicated disk, on which the kubelet evicts nothing.
+    Such a disk must be freed at once, because the evictions may have stopped the controller. A threshold does not
+    apply to a dedicated disk, which differs in its numbers of blocks and inodes from the disk that the kubelet watches.
     """
     thresholds = find_eviction_thresholds(spec, DEFAULT_POOL, True)
     conditions = [f"[ $free -ge {MIN_FREE_KIB} ]"]
-    has_default_path = (spec.addons.local_storage or LocalStorage()).path == LocalStorage().path
-    for name in ("nodefs", "imagefs") if has_default_path else ():
+    for name, path in _WATCHED_PATHS.items():
         threshold = getattr(thresholds, name)
         limit = str(compute_threshold_bytes(threshold, _LARGEST_DISK_BYTES) >> 10)
         if threshold.endswith("%"):
             size = "counted" if name in thresholds.bounded else "total"
             limit = f"$(({size} * {compute_threshold_bytes(threshold, 10_000)} / 10000))"
-        conditions.append(f"[ $free -ge {limit} ]")
+        conditions.append(f'{{ [ $free -ge {limit} ] || [ "$(identify "$1")" != "$(identify {path})" ]; }}')
     return f"""\
+identify() {{ stat -f -c '%b %c' "$1"; }}
 has_space() {{
   free=$(($(stat -f -c '%a * %S / 1024' "$1")))
   total=$(($(stat -f -c '%b * %S / 1024' "$1")))
