@@ -9,11 +9,11 @@ from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME, run_scena
 from fairlead_testing.simulation.volumes.copies import CopyScenario
 from fairlead_testing.simulation.volumes.kubernetes import CLAIM, CLAIMS, LOG_CLAIM
 from fairlead_wire.protocol.projects import (
-    LOST_NODE_PREFIX,
+    LOST_NODE_ANNOTATION,
     MANAGER,
     MANAGER_LABEL,
     MARK_ANNOTATION,
-    RESTORED_ANNOTATION,
+    is_restored_by_user,
 )
 
 pytestmark = pytest.mark.slow
@@ -65,7 +65,7 @@ def test_claims_name_the_lost_node_whose_volumes_were_restored(simulate):
         await user.forget(lost)
         assert not await user.restore_missing()
         await user.finish_volume()
-        assert read_annotations(user)[RESTORED_ANNOTATION] == LOST_NODE_PREFIX + lost
+        assert read_annotations(user)[LOST_NODE_ANNOTATION] == lost
 
     simulate(test, servers=3)
 
@@ -90,7 +90,7 @@ def test_single_server_returns_to_a_copy_from_three_days_ago_with_its_mark(simul
         await user.finish_volume()
         assert (user.fleet.newest.startswith(rows), user.fleet.newest.startswith(newest)) == (True, False)
         assert read_annotations(user)[MARK_ANNOTATION] == "1;migrate-a"
-        assert not read_annotations(user)[RESTORED_ANNOTATION].startswith(LOST_NODE_PREFIX)
+        assert is_restored_by_user(read_annotations(user))
         await user.request_volume("undo")
         await user.finish_volume()
         assert (user.fleet.newest.startswith(newest), read_annotations(user)[MARK_ANNOTATION]) == (True, "2;migrate-b")

@@ -6,12 +6,18 @@ import secrets
 from collections.abc import Sequence
 from dataclasses import replace
 
-from fairlead_cli.deploy.decisions.marks import compute_mark, is_restored, map_store_images, read_mark
+from fairlead_cli.deploy.decisions.marks import (
+    compute_mark,
+    is_from_lost_node,
+    is_restored,
+    map_store_images,
+    read_mark,
+)
 from fairlead_cli.deploy.decisions.releases import CLAIM, DataImages, ProjectRelease, Releases
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import get_name
-from fairlead_wire.protocol.projects import MARK_ANNOTATION, RESTORED_ANNOTATION
+from fairlead_wire.protocol.projects import LOST_NODE_ANNOTATION, MARK_ANNOTATION, RESTORED_ANNOTATION
 
 
 def mark_claims(
@@ -33,4 +39,12 @@ def mark_claims(
 def mark_current(namespace: Namespace, history: Releases, current: ProjectRelease) -> None:
     """Record that the current release runs on all claims, also on those that were restored without a release."""
     stores = map_store_images(current, current.data_images)
-    mark_claims(namespace, history, current, namespace.list_objects(CLAIM), stores)
+    claims = namespace.list_objects(CLAIM)
+    mark_claims(namespace, history, current, claims, stores)
+    clear_lost_nodes(namespace, claims)
+
+
+def clear_lost_nodes(namespace: Namespace, claims: Sequence[Document]) -> None:
+    """Record that a release works with the data that was restored after the loss of a node."""
+    for claim in filter(is_from_lost_node, claims):
+        namespace.patch(CLAIM, get_name(claim), {"metadata": {"annotations": {LOST_NODE_ANNOTATION: None}}})

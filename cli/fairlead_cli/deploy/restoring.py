@@ -10,13 +10,19 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, redirect_stdout, suppress
+from contextlib import redirect_stdout
 from dataclasses import dataclass, replace
 from typing import Any
 
 from fairlead.api.v1.volumes_pb2 import RestoreVolumeRequest, UndoVolumeRequest, Volume, VolumeChange, VolumeOperation
 from fairlead_cli.deploy.copies import ProjectCopies, get_volume_name, list_restore_points
-from fairlead_cli.deploy.decisions.marks import is_restored, list_missing_jobs, predict_restore, read_mark
+from fairlead_cli.deploy.decisions.marks import (
+    is_from_lost_node,
+    is_restored,
+    list_missing_jobs,
+    predict_restore,
+    read_mark,
+)
 from fairlead_cli.deploy.decisions.releases import CLAIM, Observation
 from fairlead_cli.deploy.decisions.restore_points import ID_LENGTH, Selection, choose_volumes, get_point_id
 from fairlead_cli.deploy.decisions.rollback import describe_unknown_data, draft_restore
@@ -30,7 +36,6 @@ from fairlead_cli.deploy.registry import ProjectRegistry
 from fairlead_cli.deploy.releasing import Draft, ReleaseOptions, Releaser
 from fairlead_cli.deploy.rollout import observe_settled
 from fairlead_cli.deploy.session import Namespace, Session
-from fairlead_cli.deploy.translation.objects import get_name
 from fairlead_cli.deploy.translation.volumes import build_claim
 from fairlead_cli.deploy.waiting import Waiter, WorkloadFailure
 from fairlead_cli.framework.output import OutputFormat, choose_writer, print_document
@@ -38,8 +43,7 @@ from fairlead_cli.framework.prompts import require_consent
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import format_duration, format_iso_time, format_local_time, format_time_ago
 from fairlead_wire.errors import FairleadError, Missing, Refused
-from fairlead_wire.kubernetes.object_fields import get_annotations
-from fairlead_wire.protocol.projects import RESTORED_ANNOTATION, CopyPurpose
+from fairlead_wire.protocol.projects import CopyPurpose
 from fairlead_wire.reasons import Reason
 
 _Request = RestoreVolumeRequest | UndoVolumeRequest
@@ -271,7 +275,7 @@ def fit_project(session: Session, project: str, timeout: float, makes_copies: bo
     Only volumes that have just been restored need no copy before those migrations, because they have no newer writes.
     """
     namespace = session.open_namespace(project)
-    if not any(map(is_restored, namespace.list_objects(CLAIM))):
+    if not any(map(is_from_lost_node, namespace.list_objects(CLAIM))):
         return
     with lock_project(namespace, session.user) as locked:
         history = History(locked)
@@ -281,22 +285,8 @@ def fit_project(session: Session, project: str, timeout: float, makes_copies: bo
             mark_current(locked, history, current)
         elif drafted := draft_restore(history, observed, keeps_release=True):
             options = ReleaseOptions(timeout, True, False, OutputFormat.TABLE, makes_copies)
-            # The caller prints the result.
-            with redirect_stdout(sys.stderr), _stay_restored_on_error(locked, observed):
+            with redirect_stdout(sys.stderr):  # The caller prints the result.
                 Releaser(session, locked, history, options).release(Draft(*drafted), observed)
-
-
-@contextmanager
-def _stay_restored_on_error(namespace: Namespace, observed: Observation) -> Iterator[None]:
-    """Annotate the restored claims again if their release fails, so that the next run finds its missing jobs."""
-    try:
-        yield
-    except (FairleadError, KeyboardInterrupt):
-        for claim in filter(is_restored, observed.select(CLAIM)):
-            annotations = {RESTORED_ANNOTATION: get_annotations(claim)[RESTORED_ANNOTATION]}
-            with suppress(FairleadError):
-                namespace.patch(CLAIM, get_name(claim), {"metadata": {"annotations": annotations}})
-        raise
 
 
 def _has_unfinished_restore(history: History, observed: Observation) -> bool:

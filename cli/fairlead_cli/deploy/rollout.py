@@ -20,6 +20,7 @@ from fairlead_cli.deploy.decisions.workload_status import has_started
 from fairlead_cli.deploy.executor import Executor
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.jobs import clear_earlier_jobs, delete_jobs_that_wait
+from fairlead_cli.deploy.marking import clear_lost_nodes
 from fairlead_cli.deploy.planning import observe, try_objects
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult, read_statuses
@@ -102,8 +103,10 @@ class Rollout:
                 started_jobs=executor.started_jobs,
             )
         self._history.finish(release, ReleaseState.DEPLOYED)
+        claims = self._namespace.list_objects(CLAIM)
+        clear_lost_nodes(self._namespace, claims)
         has_changed_data = executor.started_jobs or any(step.action is Action.COPY for step in self._steps)
-        if has_changed_data and self._namespace.list_objects(CLAIM):
+        if has_changed_data and claims:
             self._copies.copy_after_change(release.number)
         self._clean_up()
         return Outcome(executor.sites)

@@ -10,7 +10,7 @@ from fairlead_wire.applications.fields import Document, get_key
 from fairlead_wire.applications.wording import describe_cause, describe_headline
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_controller, get_field, get_list
 from fairlead_wire.protocol.applications import ApplicationReport, AppReport, AppState
-from fairlead_wire.protocol.projects import LOST_NODE_PREFIX, RESTORED_ANNOTATION
+from fairlead_wire.protocol.projects import LOST_NODE_ANNOTATION, is_restored_by_user
 
 _BACKOFF_REASONS = ("CrashLoopBackOff", "ImagePullBackOff")
 
@@ -44,12 +44,12 @@ def read_outcome(
     on_node = {item.claim for item in listing.volumes if item.node == lost}
     missing = (on_node - restored) | {item.claim for item in listing.unsupported_volumes if item.node == lost}
     blocked = set(map(_get_namespace, missing))
-    causes = {"/".join(get_key(item)): get_annotations(item).get(RESTORED_ANNOTATION, "") for item in claims}
-    chosen = {_get_namespace(key) for key, cause in causes.items() if cause and not cause.startswith(LOST_NODE_PREFIX)}
-    earlier = {claim for claim, cause in causes.items() if cause == LOST_NODE_PREFIX + lost} - restored
+    annotations = {"/".join(get_key(item)): get_annotations(item) for item in claims}
+    chosen = {_get_namespace(claim) for claim, item in annotations.items() if is_restored_by_user(item)}
+    earlier = {claim for claim, item in annotations.items() if item.get(LOST_NODE_ANNOTATION) == lost} - restored
     namespaces = set(map(_get_namespace, restored)) - blocked
     used_projects = set(map(_get_namespace, earlier)) - blocked - chosen
-    projects = used_projects | (namespaces.intersection(map(_get_namespace, causes)) - chosen)
+    projects = used_projects | (namespaces.intersection(map(_get_namespace, annotations)) - chosen)
     return RestoreOutcome(namespaces | projects, missing, projects, used_projects)
 
 

@@ -34,10 +34,11 @@ from fairlead_wire.kubernetes.object_fields import get_field
 from fairlead_wire.protocol.flexible_timeout import timeout_unless_slow
 from fairlead_wire.protocol.projects import (
     INCOMPLETE_ANNOTATION,
-    LOST_NODE_PREFIX,
+    LOST_NODE_ANNOTATION,
     MARK_ANNOTATION,
     RESTORED_ANNOTATION,
     CopyPurpose,
+    is_restored_by_user,
 )
 from fairlead_wire.protocol.volumes import get_copy_path
 from fairlead_wire.reasons import Reason
@@ -270,14 +271,13 @@ class PhaseRunner:
             raise _build_lost_copy_error(node)
         await self._point_claim_to(operation.target)  # a restore of etcd can have reverted the binding
         if operation.target.project and operation.action in (VolumeAction.RESTORE, VolumeAction.UNDO):
-            marks: dict[str, str | None] = {MARK_ANNOTATION: operation.mark, RESTORED_ANNOTATION: operation.id}
-            if operation.action is VolumeAction.RESTORE and operation.expires:  # The user has chosen this copy.
+            marks = {MARK_ANNOTATION: operation.mark, RESTORED_ANNOTATION: operation.id, LOST_NODE_ANNOTATION: None}
+            is_restore = operation.action is VolumeAction.RESTORE
+            is_node_lost = operation.source_node not in self.access.members
+            if is_restore and operation.expires:  # The user has chosen this copy.
                 marks[INCOMPLETE_ANNOTATION] = None
-            elif operation.action is VolumeAction.RESTORE and operation.source_node not in self.access.members:
-                # A user's own restore since the last release can have undone a migration, which must not run again.
-                earlier = dict(operation.target.annotations).get(RESTORED_ANNOTATION, LOST_NODE_PREFIX)
-                if earlier.startswith(LOST_NODE_PREFIX):
-                    marks[RESTORED_ANNOTATION] = LOST_NODE_PREFIX + operation.source_node
+            elif is_restore and is_node_lost and not is_restored_by_user(dict(operation.target.annotations)):
+                marks[LOST_NODE_ANNOTATION] = operation.source_node
             await self.access.request("PATCH", get_claim_path(operation.claim), {"metadata": {"annotations": marks}})
         if operation.starts_empty:
             patch = {"metadata": {"annotations": {RESET_ANNOTATION: operation.id}}}

@@ -7,6 +7,7 @@ claim with that backup's data.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -15,11 +16,16 @@ MANAGER_LABEL = "app.kubernetes.io/managed-by"
 MARK_ANNOTATION = "fairlead.dev/data-mark"
 RESTORED_ANNOTATION = "fairlead.dev/restored"
 """Is on a claim from the replacement of its data until the next release."""
-LOST_NODE_PREFIX = "lost-node/"
-"""Precedes a node's name in `RESTORED_ANNOTATION` if the restore has replaced a volume of that lost node."""
+LOST_NODE_ANNOTATION = "fairlead.dev/lost-node"
+"""Names the lost node whose volume a restore has replaced, until a release succeeds or a user restores the volume."""
 INCOMPLETE_ANNOTATION = "fairlead.dev/incomplete-copy"
 """Is on a claim while `fairlead app copy` replaces its contents."""
 MAX_MARK_LENGTH = 4096
+
+
+def is_restored_by_user(annotations: Mapping[str, str]) -> bool:
+    """Return whether a user has restored a claim since the last release, perhaps to undo a migration."""
+    return RESTORED_ANNOTATION in annotations and LOST_NODE_ANNOTATION not in annotations
 
 
 class CopyPurpose(StrEnum):

@@ -4,6 +4,7 @@ import io
 import json
 from contextlib import nullcontext, redirect_stdout
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
@@ -84,9 +85,10 @@ class User:
         command = restoring.ProjectRestore(self._session, self.namespace, selection, keeps_release, options)
         return self._run(command.run, kill_after)
 
-    def fit(self, makes_copies=False):
+    def fit(self, makes_copies=False, kill_after=None):
         project = self.namespace.name
-        return self._run(lambda: restoring.fit_project(self._session, project, TIMEOUT_SECONDS, makes_copies), None)
+        command = partial(restoring.fit_project, self._session, project, TIMEOUT_SECONDS, makes_copies)
+        return self._run(command, kill_after)
 
     def release(self, draft, yes=False, is_dry_run=False, kill_after=None):
         def command():

@@ -8,7 +8,7 @@ from fairlead_cli.deploy import copies
 from fairlead_controller.model.backups.volumes import Volume
 from fairlead_wire.errors import Refused
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field
-from fairlead_wire.protocol.projects import MARK_ANNOTATION, RESTORED_ANNOTATION
+from fairlead_wire.protocol.projects import LOST_NODE_ANNOTATION, MARK_ANNOTATION, RESTORED_ANNOTATION
 
 CLAIM = "PersistentVolumeClaim"
 
@@ -49,6 +49,7 @@ class VolumeService:
         """Replace all data with a copy, as `fairlead restore --lost` does. The pods restart by themselves."""
         for name in self._volumes:
             self._install(name, self._saved[instant + name])
+            self.cluster.objects[CLAIM][name]["metadata"]["annotations"][LOST_NODE_ANNOTATION] = "node-1"
         self.cluster.objects["Pod"].clear()
         self.cluster.run_for(1)
 

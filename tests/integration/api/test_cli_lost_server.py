@@ -51,7 +51,7 @@ from fairlead_testing.controller.cluster_client import SPEC
 from fairlead_testing.controller.volume_world import BACKUP, DATA, World, resolve
 from fairlead_testing.install_servers import build_server
 from fairlead_wire.errors import Refused, Unreachable
-from fairlead_wire.protocol.projects import RESTORED_ANNOTATION
+from fairlead_wire.protocol.projects import LOST_NODE_ANNOTATION, RESTORED_ANNOTATION
 
 SKIPS = ("--skip-check", "clock")  # the test advances only the controller's clock
 NAMED_SPEC = f"{SPEC}  controlPlane: {{nodes: [lab-1, lab-2, lab-3]}}\n  workers: {{match: {{}}}}\n"
@@ -85,10 +85,11 @@ class Sites(FakeKubernetes):
         statuses = self.statuses.get(hostname, [200])
         return site_checks._Response(statuses.pop(0) if statuses[1:] else statuses[0], self.pages.get(hostname, b""))
 
-    def annotate(self, claim, value):
-        """Add a project's PVC, which the controller has restored."""
+    def annotate(self, claim, lost_node=None):
+        """Add a project's PVC, which the controller has restored after the loss of a node, or for a user."""
         namespace, name = claim.split("/")
-        metadata = {"namespace": namespace, "name": name, "annotations": {RESTORED_ANNOTATION: value}}
+        annotations = {RESTORED_ANNOTATION: "1"} | ({LOST_NODE_ANNOTATION: lost_node} if lost_node else {})
+        metadata = {"namespace": namespace, "name": name, "annotations": annotations}
         self.objects.append({"kind": "PersistentVolumeClaim", "metadata": metadata})
 
     def fit(self, session, project, timeout, makes_copies):
@@ -326,7 +327,7 @@ def test_run_after_ctrl_c_knows_the_restored_namespaces(
     assert (result.code, "`fairlead restore --lost lab-2 --yes`" in result.err) == (130, True), result
     assert fairlead("volume", "ls", "--wait").code == 0
     mark_restored(world)
-    cluster_sites.annotate(DATA.claim, "lost-node/lab-2")
+    cluster_sites.annotate(DATA.claim, "lab-2")
     assert "shop" in json.loads(restore("--dry-run", "-o", "json").out)["changes"]["Projects"][0]
     assert (restore().code, cluster_sites.fitted) == (1, [])
     assert (restore("-y").code, cluster_sites.fitted, len(world.list_operations())) == (0, [("shop", True)], 1)
@@ -334,11 +335,11 @@ def test_run_after_ctrl_c_knows_the_restored_namespaces(
 
 def test_only_the_projects_of_the_lost_node_are_fitted(world, lose, restore, cluster_sites):
     lose("lab-2")
-    cluster_sites.annotate(DATA.claim, "lost-node/lab-2")
-    cluster_sites.annotate("earlier/data", "lost-node/lab-2")
-    cluster_sites.annotate("other/data", "lost-node/lab-9")
-    cluster_sites.annotate("undone/data", "0123456789ab")
-    cluster_sites.annotate("undone/uploads", "lost-node/lab-2")
+    cluster_sites.annotate(DATA.claim, "lab-2")
+    cluster_sites.annotate("earlier/data", "lab-2")
+    cluster_sites.annotate("other/data", "lab-9")
+    cluster_sites.annotate("undone/data")
+    cluster_sites.annotate("undone/uploads", "lab-2")
     assert (restore("-y").code, cluster_sites.fitted) == (0, [("earlier", True), ("shop", False)])
 
 
@@ -346,7 +347,7 @@ def test_later_restore_by_a_user_is_not_fitted(world, lose, restore, cluster_sit
     lose("lab-2")
     assert restore("-y").code == 0
     mark_restored(world)
-    cluster_sites.annotate(DATA.claim, "0123456789ab")
+    cluster_sites.annotate(DATA.claim)
     assert (restore("-y").code, cluster_sites.fitted) == (0, [])
 
 

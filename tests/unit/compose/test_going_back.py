@@ -5,6 +5,8 @@ import random
 
 import pytest
 
+from fairlead_cli.deploy.decisions.marks import is_from_lost_node
+from fairlead_cli.deploy.decisions.releases import CLAIM
 from fairlead_cli.deploy.decisions.restore_points import Selection, StoredVolume, choose_volumes, group_points
 from fairlead_cli.deploy.history import KEPT_RELEASES
 from fairlead_testing.projects.cluster import Cluster
@@ -190,6 +192,24 @@ def test_missing_migration_is_tried_again_after_a_failure(user, cluster):
     user.volumes.error = "The disk is full."
     assert user.fit(makes_copies=True).error
     assert (user.fit().error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
+
+
+@pytest.mark.parametrize("kill_after", range(1, 12))
+def test_missing_migration_runs_after_the_command_was_killed(user, cluster, kill_after):
+    point = copy_now(user)
+    user.deploy(build_shop(2))
+    user.volumes.lose_server(point.point_id)
+    assert user.fit(kill_after=kill_after).was_killed
+    assert (user.fit().error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
+    assert not user.history.is_interrupted
+
+
+def test_release_after_a_lost_server_leaves_nothing_to_fit(user, cluster):
+    point = copy_now(user)
+    user.deploy(build_shop(2))
+    user.volumes.lose_server(point.point_id)
+    assert user.roll_back().error is None
+    assert not any(map(is_from_lost_node, cluster.objects[CLAIM].values()))
 
 
 def test_lost_server_with_a_current_copy_causes_no_release(user, cluster):

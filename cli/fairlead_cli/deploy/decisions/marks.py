@@ -15,7 +15,7 @@ from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import get_name, get_pod_template, list_claims
 from fairlead_cli.deploy.translation.writers import list_written_claims
 from fairlead_wire.kubernetes.object_fields import get_annotations
-from fairlead_wire.protocol.projects import MARK_ANNOTATION, RESTORED_ANNOTATION, DataMark
+from fairlead_wire.protocol.projects import LOST_NODE_ANNOTATION, MARK_ANNOTATION, RESTORED_ANNOTATION, DataMark
 
 
 def identify_release(release: ProjectRelease) -> str:
@@ -32,6 +32,11 @@ def read_mark(claim: Document) -> DataMark | None:
 def is_restored(claim: Document) -> bool:
     """Return whether a restore has replaced a claim's data since the last release."""
     return RESTORED_ANNOTATION in get_annotations(claim)
+
+
+def is_from_lost_node(claim: Document) -> bool:
+    """Return whether a restore has replaced a lost node's volume, and no release has succeeded on its data yet."""
+    return LOST_NODE_ANNOTATION in get_annotations(claim)
 
 
 def compute_mark(
