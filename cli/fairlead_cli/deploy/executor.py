@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 from fairlead_cli.deploy.copies import ProjectCopies, get_volume_name
 from fairlead_cli.deploy.decisions.changes import Action, Step
-from fairlead_cli.deploy.decisions.marks import identify_release, is_restored, map_store_images, read_mark
+from fairlead_cli.deploy.decisions.marks import (
+    identify_release,
+    is_from_lost_node,
+    is_restored,
+    map_store_images,
+    read_mark,
+)
 from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease, Releases, get_key
 from fairlead_cli.deploy.decisions.workload_status import get_version, select_pods
 from fairlead_cli.deploy.jobs import name_job
@@ -16,6 +22,7 @@ from fairlead_cli.deploy.marking import mark_claims
 from fairlead_cli.deploy.planning import QUOTA_ADVICE
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.site_checks import SETTLE_SECONDS, SiteChecker, SiteResult
+from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import (
     SERVICE_LABEL,
     get_label,
@@ -109,7 +116,7 @@ class Executor:
         """Wait until a copy has captured the data. If the release was interrupted after that, its first copy stays."""
         claims = self._namespace.list_objects(CLAIM)
         marked = [(read_mark(claim) or DataMark()).release for claim in claims]
-        if identify_release(self._marked) in marked:
+        if identify_release(self._marked) in marked and not self._has_skipped_copy(claims):
             return
         if current := self._history.current:  # A restore of the copy must find the release that runs now.
             unknown = [
@@ -126,6 +133,10 @@ class Executor:
                 step.service, COPY_FAILED, f"the copy of the volumes failed. {error.message}", fix
             ) from None
         self._warn_about_others({get_volume_name(item.claim) for item in operations})
+
+    def _has_skipped_copy(self, claims: Sequence[Document]) -> bool:
+        """Return whether `restore --lost` has started this release without a copy, as it does on unused data."""
+        return any(map(is_from_lost_node, claims)) and not self._copies.list_copied_releases([self._marked])
 
     def _warn_about_others(self, copied: set[str]) -> None:
         used = {name for item in self._release.objects for name in list_claims(get_pod_template(item))}

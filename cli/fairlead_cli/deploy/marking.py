@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from fairlead_cli.deploy.decisions.marks import (
@@ -13,7 +13,7 @@ from fairlead_cli.deploy.decisions.marks import (
     map_store_images,
     read_mark,
 )
-from fairlead_cli.deploy.decisions.releases import CLAIM, DataImages, ProjectRelease, Releases
+from fairlead_cli.deploy.decisions.releases import CLAIM, DataImages, Observation, ProjectRelease, Releases
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import get_name
@@ -36,15 +36,17 @@ def mark_claims(
             namespace.patch(CLAIM, get_name(claim), {"metadata": {"annotations": annotations}})
 
 
-def mark_current(namespace: Namespace, history: Releases, current: ProjectRelease) -> None:
-    """Record that the current release runs on all claims, also on those that were restored without a release."""
-    stores = map_store_images(current, current.data_images)
-    claims = namespace.list_objects(CLAIM)
-    mark_claims(namespace, history, current, claims, stores)
+def mark_current(namespace: Namespace, history: Releases, current: ProjectRelease, observed: Observation) -> None:
+    """Record that the current release runs on the observed claims, also on those that were restored without a release.
+
+    A claim that was restored after the observation can lack a migration, and keeps its annotations.
+    """
+    claims = observed.select(CLAIM)
+    mark_claims(namespace, history, current, claims, map_store_images(current, current.data_images))
     clear_lost_nodes(namespace, claims)
 
 
-def clear_lost_nodes(namespace: Namespace, claims: Sequence[Document]) -> None:
+def clear_lost_nodes(namespace: Namespace, claims: Iterable[Document]) -> None:
     """Record that a release works with the data that was restored after the loss of a node."""
     for claim in filter(is_from_lost_node, claims):
         namespace.patch(CLAIM, get_name(claim), {"metadata": {"annotations": {LOST_NODE_ANNOTATION: None}}})

@@ -101,7 +101,7 @@ class Releaser:
             self._write("This was a dry run. Nothing was changed.")
             self._print_result("planned")
         elif is_unchanged:
-            self._check_unchanged(draft.release, steps)
+            self._check_unchanged(draft.release, steps, observed)
         else:
             self._confirm(draft.risks, steps)
             self._roll_out(draft.release, steps)
@@ -169,7 +169,7 @@ class Releaser:
         elif any(step.warning for step in steps):
             confirm_on_terminal("Continue?", self._options.yes)
 
-    def _check_unchanged(self, current: ProjectRelease, steps: Sequence[Step]) -> None:
+    def _check_unchanged(self, current: ProjectRelease, steps: Sequence[Step], observed: Observation) -> None:
         deployments = [item for item in current.objects if item["kind"] == "Deployment"]
         try:
             Waiter(self._namespace, self._options.timeout).wait(deployments, is_quiet=True)
@@ -177,7 +177,7 @@ class Releaser:
             self._report_failure(failure, Outcome())
             message = f"Nothing has changed, but {failure.service} is not ready: {failure.cause}."
             raise FairleadError(message, failure.fix, reason=Reason.RELEASE_FAILED) from None
-        mark_current(self._namespace, self._history, current)
+        mark_current(self._namespace, self._history, current, observed)
         sites = SiteChecker(self._namespace, read_statuses(self._namespace, list_sites(steps))).check(list_sites(steps))
         self._complete_release(current, sites, "unchanged", f"No changes. Release {current.number} is running.")
 

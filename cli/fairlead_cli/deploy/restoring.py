@@ -282,7 +282,7 @@ def fit_project(session: Session, project: str, timeout: float, makes_copies: bo
         observed = observe_settled(locked, history)
         current = history.current
         if current and not history.is_interrupted and not list_missing_jobs(history, current, observed):
-            mark_current(locked, history, current)
+            mark_current(locked, history, current, observed)
         elif drafted := draft_restore(history, observed, keeps_release=True):
             options = ReleaseOptions(timeout, True, False, OutputFormat.TABLE, makes_copies)
             with redirect_stdout(sys.stderr):  # The caller prints the result.

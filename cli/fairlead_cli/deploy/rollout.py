@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import filterfalse
 
 from fairlead_cli.deploy.copies import ProjectCopies
 from fairlead_cli.deploy.decisions.changes import Action, Step, list_sites
+from fairlead_cli.deploy.decisions.marks import is_restored
 from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRelease, ReleaseState, get_key, is_store
 from fairlead_cli.deploy.decisions.rollback import draft_undo
 from fairlead_cli.deploy.decisions.steps import plan_steps
@@ -104,7 +106,8 @@ class Rollout:
             )
         self._history.finish(release, ReleaseState.DEPLOYED)
         claims = self._namespace.list_objects(CLAIM)
-        clear_lost_nodes(self._namespace, claims)
+        # The release has marked every claim, so one that counts as restored was replaced during the release.
+        clear_lost_nodes(self._namespace, filterfalse(is_restored, claims))
         has_changed_data = executor.started_jobs or any(step.action is Action.COPY for step in self._steps)
         if has_changed_data and claims:
             self._copies.copy_after_change(release.number)

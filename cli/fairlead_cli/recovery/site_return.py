@@ -46,11 +46,11 @@ def read_outcome(
     blocked = set(map(_get_namespace, missing))
     annotations = {"/".join(get_key(item)): get_annotations(item) for item in claims}
     chosen = {_get_namespace(claim) for claim, item in annotations.items() if is_restored_by_user(item)}
-    earlier = {claim for claim, item in annotations.items() if item.get(LOST_NODE_ANNOTATION) == lost} - restored
+    earlier = {claim for claim, item in annotations.items() if LOST_NODE_ANNOTATION in item} - restored
+    unfinished = {_get_namespace(claim) for claim in earlier if annotations[claim][LOST_NODE_ANNOTATION] == lost}
     namespaces = set(map(_get_namespace, restored)) - blocked
-    used_projects = set(map(_get_namespace, earlier)) - blocked - chosen
-    projects = used_projects | (namespaces.intersection(map(_get_namespace, annotations)) - chosen)
-    return RestoreOutcome(namespaces | projects, missing, projects, used_projects)
+    projects = (unfinished | namespaces.intersection(map(_get_namespace, annotations))) - blocked - chosen
+    return RestoreOutcome(namespaces | projects, missing, projects, projects.intersection(map(_get_namespace, earlier)))
 
 
 def list_delayed_pods(pods: Iterable[Document], namespaces: Set[str]) -> list[Document]:

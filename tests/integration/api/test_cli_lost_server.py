@@ -343,6 +343,13 @@ def test_only_the_projects_of_the_lost_node_are_fitted(world, lose, restore, clu
     assert (restore("-y").code, cluster_sites.fitted) == (0, [("earlier", True), ("shop", False)])
 
 
+def test_project_with_a_volume_from_an_earlier_loss_is_copied_first(world, lose, restore, cluster_sites):
+    lose("lab-2")
+    cluster_sites.annotate(DATA.claim, "lab-2")
+    cluster_sites.annotate("shop/earlier", "lab-9")
+    assert (restore("-y").code, cluster_sites.fitted) == (0, [("shop", True)])
+
+
 def test_later_restore_by_a_user_is_not_fitted(world, lose, restore, cluster_sites):
     lose("lab-2")
     assert restore("-y").code == 0

@@ -9,6 +9,8 @@ from fairlead_cli.deploy.decisions.marks import is_from_lost_node
 from fairlead_cli.deploy.decisions.releases import CLAIM
 from fairlead_cli.deploy.decisions.restore_points import Selection, StoredVolume, choose_volumes, group_points
 from fairlead_cli.deploy.history import KEPT_RELEASES
+from fairlead_cli.deploy.translation.objects import get_name
+from fairlead_cli.deploy.waiting import Waiter
 from fairlead_testing.projects.cluster import Cluster
 from fairlead_testing.projects.user import HOST, SITE, User, depend_on, mount
 from fairlead_wire.errors import Missing
@@ -202,6 +204,36 @@ def test_missing_migration_runs_after_the_command_was_killed(user, cluster, kill
     assert user.fit(kill_after=kill_after).was_killed
     assert (user.fit().error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
     assert not user.history.is_interrupted
+
+
+@pytest.mark.parametrize("is_unchanged", [False, True])
+def test_deploy_that_waits_during_the_restore_does_not_hide_the_missing_migration(
+    user, cluster, monkeypatch, is_unchanged
+):
+    point = copy_now(user)
+    if is_unchanged:
+        user.deploy(build_shop(2))
+    wait = Waiter.wait
+
+    def lose_server_first(waiter, workloads, **options):
+        if "web" in map(get_name, workloads):
+            user.volumes.lose_server(point.point_id)
+        wait(waiter, workloads, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Waiter, "wait", lose_server_first)
+        assert user.deploy(build_shop(2)).error is None
+    assert (user.fit().error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
+
+
+def test_resumed_run_copies_the_writes_since_the_killed_run(user, cluster):
+    point = copy_now(user)
+    user.deploy(build_shop(2))
+    user.volumes.lose_server(point.point_id)
+    assert user.fit(kill_after=5).was_killed
+    earlier = len(user.volumes.instants)
+    assert user.fit(makes_copies=True).error is None
+    assert [purpose for purpose, _ in user.volumes.instants[earlier:]] == ["before-release", "after-change"]
 
 
 def test_release_after_a_lost_server_leaves_nothing_to_fit(user, cluster):
