@@ -82,10 +82,11 @@ def test_stateful_set_data_persists_until_its_pvc_is_deleted(installed, me):
     eventually(
         lambda: me.try_run("logs", "rows-0").output.split() == ["row", "row"], "the replacement pod reads the row"
     )
-    node, list_volumes = me.read("pod/rows-0", ".spec.nodeName"), "find /opt/local-path-provisioner -maxdepth 2 -type d"
+    node, list_volumes = me.read("pod/rows-0", ".spec.nodeName"), "ls /opt/local-path-provisioner"
     assert "data-rows-0" in installed.shell(node, list_volumes)
     me("delete", "statefulset/rows", "pvc/data-rows-0")
-    eventually(lambda: "data-rows-0" not in installed.shell(node, list_volumes), "the volume's directory is deleted")
+    # The directory moves to a hidden one, where it can stay for a week.
+    eventually(lambda: "data-rows-0" not in installed.shell(node, list_volumes), "the volume's directory is removed")
 
 
 def test_ingress_and_http_route_serve_their_hostnames(installed, me):
