@@ -57,7 +57,7 @@ def _run_in_site(cluster: InstalledCluster, script: str) -> str:
 
 
 def _copy_volume(cluster: InstalledCluster) -> None:
-    """Run the same operation as the hourly schedule."""
+    """Create a manual copy. Unlike a scheduled one, it runs restic even if no file has changed."""
     [operation] = cluster.user.json("fairlead volume backup --copy default/web -y")["operations"]
     assert operation["node"] == cluster.nodes[0], operation
     assert operation["backup"]["verify_time"], operation
@@ -81,7 +81,8 @@ def _measure_unchanged_copy(cluster: InstalledCluster) -> Measurement:
         idle = seconds * sum(idle_rates[-2:]) / 2
         print(f"   {COPIES_PER_SAMPLE} copies: {used:.1f} CPU seconds, of which {idle:.1f} are idle usage", flush=True)
         costs.append((used - idle) / COPIES_PER_SAMPLE)
-    return Measurement("CPU time of a copy of an unchanged 1 GiB volume", "s", COPY_BUDGET_SECONDS, tuple(costs))
+    name = "CPU time of a manual copy of an unchanged 1 GiB volume"
+    return Measurement(name, "s", COPY_BUDGET_SECONDS, tuple(costs))
 
 
 def _measure_idle_rate(roots: Sequence[Path]) -> float:
