@@ -3,6 +3,7 @@ package kubernetes
 // This file has clients only for the API groups that Traefik uses. The others are a third of the compile time.
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 
@@ -36,6 +37,8 @@ type Clientset struct {
 
 // NewForConfig returns clients that share their connections. Each has its own rate limit.
 func NewForConfig(config *rest.Config) (*Clientset, error) {
+	config = rest.CopyConfig(config)
+	config.UserAgent = cmp.Or(config.UserAgent, rest.DefaultKubernetesUserAgent())
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
 		return nil, err
