@@ -15,10 +15,10 @@ from fairlead_cli.deploy.decisions.marks import (
     map_store_images,
     read_mark,
 )
-from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease, Releases, get_key
+from fairlead_cli.deploy.decisions.releases import CLAIM, ProjectRelease, get_key
 from fairlead_cli.deploy.decisions.workload_status import get_version, select_pods
 from fairlead_cli.deploy.jobs import name_job
-from fairlead_cli.deploy.marking import mark_claims
+from fairlead_cli.deploy.marking import Marker
 from fairlead_cli.deploy.planning import QUOTA_ADVICE
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.site_checks import SETTLE_SECONDS, SiteChecker, SiteResult
@@ -51,14 +51,14 @@ class Executor:
     def __init__(
         self,
         namespace: Namespace,
-        history: Releases,
+        marker: Marker,
         release: ProjectRelease,
         marked: ProjectRelease,
         copies: ProjectCopies,
         waiter: Waiter,
         checker: SiteChecker,
     ) -> None:
-        self._history = history
+        self._marker = marker
         self._marked = marked
         self._copies = copies
         self._namespace = namespace
@@ -109,20 +109,19 @@ class Executor:
 
     def _mark_volumes(self, step: Step) -> None:
         stores = map_store_images(self._release, self._release.data_images)
-        claims = self._namespace.list_objects(CLAIM)
-        mark_claims(self._namespace, self._history, self._marked, claims, stores, step.documents)
+        self._marker.mark(self._marked, self._marker.list_claims(), stores, step.documents)
 
     def _copy_volumes(self, step: Step) -> None:
         """Wait until a copy has captured the data. If the release was interrupted after that, its first copy stays."""
-        claims = self._namespace.list_objects(CLAIM)
+        claims = self._marker.list_claims()
         marked = [(read_mark(claim) or DataMark()).release for claim in claims]
         if identify_release(self._marked) in marked and not self._has_skipped_copy(claims):
             return
-        if current := self._history.current:  # A restore of the copy must find the release that runs now.
+        if current := self._marker.history.current:  # A restore of the copy must find the release that runs now.
             unknown = [
                 claim for claim, release in zip(claims, marked, strict=True) if is_restored(claim) or not release
             ]
-            mark_claims(self._namespace, self._history, current, unknown, self._release.data_images)
+            self._marker.mark(current, unknown, self._release.data_images)
         print_err(f"Copying the volumes {step.details}.")
         try:
             operations = self._copies.start(CopyPurpose.BEFORE_RELEASE, self._release.number)

@@ -15,7 +15,7 @@ from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRe
 from fairlead_cli.deploy.decisions.steps import plan_steps
 from fairlead_cli.deploy.decisions.stores import find_data_images, list_downgrades
 from fairlead_cli.deploy.history import History
-from fairlead_cli.deploy.marking import mark_current
+from fairlead_cli.deploy.marking import Marker
 from fairlead_cli.deploy.pausing import resume_cron_jobs
 from fairlead_cli.deploy.planning import try_release
 from fairlead_cli.deploy.preview import (
@@ -104,7 +104,7 @@ class Releaser:
             self._check_unchanged(draft.release, steps, observed)
         else:
             self._confirm(draft.risks, steps)
-            self._roll_out(draft.release, steps)
+            self._roll_out(draft.release, steps, observed)
         return not (self._options.is_dry_run or is_unchanged)
 
     def _plan(self, draft: Draft, observed: Observation) -> tuple[Draft, list[Step], bool]:
@@ -177,14 +177,15 @@ class Releaser:
             self._report_failure(failure, Outcome())
             message = f"Nothing has changed, but {failure.service} is not ready: {failure.cause}."
             raise FairleadError(message, failure.fix, reason=Reason.RELEASE_FAILED) from None
-        mark_current(self._namespace, self._history, current, observed)
+        Marker(self._namespace, self._history, observed).mark_current(current)
         sites = SiteChecker(self._namespace, read_statuses(self._namespace, list_sites(steps))).check(list_sites(steps))
         self._complete_release(current, sites, "unchanged", f"No changes. Release {current.number} is running.")
 
-    def _roll_out(self, release: ProjectRelease, steps: Sequence[Step]) -> None:
+    def _roll_out(self, release: ProjectRelease, steps: Sequence[Step], observed: Observation) -> None:
         try:
             copies = ProjectCopies(self._session, self._namespace.name)
-            outcome = Rollout(self._namespace, self._history, copies, self._options.timeout, steps).run(release)
+            rollout = Rollout(self._namespace, self._history, observed, copies, self._options.timeout, steps)
+            outcome = rollout.run(release)
         except (KeyboardInterrupt, FairleadError) as error:
             if self._history.is_interrupted:
                 prefix = "\n" if isinstance(error, KeyboardInterrupt) else ""

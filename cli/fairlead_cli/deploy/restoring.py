@@ -29,7 +29,7 @@ from fairlead_cli.deploy.decisions.rollback import describe_unknown_data, draft_
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.jobs import clear_earlier_jobs
 from fairlead_cli.deploy.lock import lock_project
-from fairlead_cli.deploy.marking import mark_current
+from fairlead_cli.deploy.marking import Marker
 from fairlead_cli.deploy.pausing import resume_services, stop_services
 from fairlead_cli.deploy.planning import observe
 from fairlead_cli.deploy.registry import ProjectRegistry
@@ -282,7 +282,7 @@ def fit_project(session: Session, project: str, timeout: float, makes_copies: bo
         observed = observe_settled(locked, history)
         current = history.current
         if current and not history.is_interrupted and not list_missing_jobs(history, current, observed):
-            mark_current(locked, history, current, observed)
+            Marker(locked, history, observed).mark_current(current)
         elif drafted := draft_restore(history, observed, keeps_release=True):
             options = ReleaseOptions(timeout, True, False, OutputFormat.TABLE, makes_copies)
             with redirect_stdout(sys.stderr):  # The caller prints the result.

@@ -9,12 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import filterfalse
 
 from fairlead_cli.deploy.copies import ProjectCopies
 from fairlead_cli.deploy.decisions.changes import Action, Step, list_sites
-from fairlead_cli.deploy.decisions.marks import is_restored
-from fairlead_cli.deploy.decisions.releases import CLAIM, Observation, ProjectRelease, ReleaseState, get_key, is_store
+from fairlead_cli.deploy.decisions.releases import Observation, ProjectRelease, ReleaseState, get_key, is_store
 from fairlead_cli.deploy.decisions.rollback import draft_undo
 from fairlead_cli.deploy.decisions.steps import plan_steps
 from fairlead_cli.deploy.decisions.stores import find_data_images
@@ -22,7 +20,7 @@ from fairlead_cli.deploy.decisions.workload_status import has_started
 from fairlead_cli.deploy.executor import Executor
 from fairlead_cli.deploy.history import History
 from fairlead_cli.deploy.jobs import clear_earlier_jobs, delete_jobs_that_wait
-from fairlead_cli.deploy.marking import clear_lost_nodes
+from fairlead_cli.deploy.marking import Marker
 from fairlead_cli.deploy.planning import observe, try_objects
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.site_checks import SiteChecker, SiteResult, read_statuses
@@ -70,8 +68,15 @@ class Rollout:
     """Applies one release to a locked namespace."""
 
     def __init__(
-        self, namespace: Namespace, history: History, copies: ProjectCopies, timeout: float, steps: Sequence[Step]
+        self,
+        namespace: Namespace,
+        history: History,
+        observed: Observation,
+        copies: ProjectCopies,
+        timeout: float,
+        steps: Sequence[Step],
     ) -> None:
+        self._marker = Marker(namespace, history, observed)
         self._copies = copies
         self._namespace = namespace
         self._history = history
@@ -105,9 +110,8 @@ class Rollout:
                 started_jobs=executor.started_jobs,
             )
         self._history.finish(release, ReleaseState.DEPLOYED)
-        claims = self._namespace.list_objects(CLAIM)
-        # The release has marked every claim, so one that counts as restored was replaced during the release.
-        clear_lost_nodes(self._namespace, filterfalse(is_restored, claims))
+        claims = self._marker.list_claims()
+        self._marker.clear_lost_nodes(claims)
         has_changed_data = executor.started_jobs or any(step.action is Action.COPY for step in self._steps)
         if has_changed_data and claims:
             self._copies.copy_after_change(release.number)
@@ -122,7 +126,7 @@ class Rollout:
 
     def _create_executor(self, release: ProjectRelease, marked: ProjectRelease) -> Executor:
         checker = SiteChecker(self._namespace, release.site_statuses, self._new_names)
-        return Executor(self._namespace, self._history, release, marked, self._copies, self._waiter, checker)
+        return Executor(self._namespace, self._marker, release, marked, self._copies, self._waiter, checker)
 
     def _undo(self, release: ProjectRelease, failure: WorkloadFailure) -> Outcome:
         """Return to the previous release. A failed first release stays, so that the user can examine it."""

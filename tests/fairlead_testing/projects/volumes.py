@@ -2,6 +2,7 @@
 
 import copy
 from dataclasses import replace
+from uuid import uuid4
 
 from fairlead.api.v1 import volumes_pb2
 from fairlead_cli.deploy import copies
@@ -60,7 +61,8 @@ class VolumeService:
 
     def _install(self, name, state):
         mark, self.cluster.contents[name], self.cluster.data_images[name] = copy.deepcopy(state)
-        self.cluster.objects[CLAIM][name]["metadata"]["annotations"] = {MARK_ANNOTATION: mark, RESTORED_ANNOTATION: "1"}
+        annotations = {MARK_ANNOTATION: mark, RESTORED_ANNOTATION: uuid4().hex}
+        self.cluster.objects[CLAIM][name]["metadata"]["annotations"] = annotations
 
     def _respond(self, _, request):
         self.cluster.count_write(is_dry_run=request.validate_only)

@@ -206,22 +206,26 @@ def test_missing_migration_runs_after_the_command_was_killed(user, cluster, kill
     assert not user.history.is_interrupted
 
 
-@pytest.mark.parametrize("is_unchanged", [False, True])
+@pytest.mark.parametrize(
+    ("awaited", "state"), [("migrate", "new"), ("web", "new"), ("web", "same"), ("web", "restored")]
+)
 def test_deploy_that_waits_during_the_restore_does_not_hide_the_missing_migration(
-    user, cluster, monkeypatch, is_unchanged
+    user, cluster, monkeypatch, awaited, state
 ):
     point = copy_now(user)
-    if is_unchanged:
+    if state != "new":
         user.deploy(build_shop(2))
+    if state == "restored":
+        user.volumes.lose_server(copy_now(user).point_id)
     wait = Waiter.wait
 
-    def lose_server_first(waiter, workloads, **options):
-        if "web" in map(get_name, workloads):
-            user.volumes.lose_server(point.point_id)
+    def wait_and_lose_server(waiter, workloads, **options):
         wait(waiter, workloads, **options)
+        if any(get_name(item).startswith(awaited) for item in workloads):
+            user.volumes.lose_server(point.point_id)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Waiter, "wait", lose_server_first)
+        patch.setattr(Waiter, "wait", wait_and_lose_server)
         assert user.deploy(build_shop(2)).error is None
     assert (user.fit().error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
 

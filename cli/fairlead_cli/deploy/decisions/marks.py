@@ -34,6 +34,12 @@ def is_restored(claim: Document) -> bool:
     return RESTORED_ANNOTATION in get_annotations(claim)
 
 
+def is_restored_since(claim: Document, observed: Observation) -> bool:
+    """Return whether a restore has replaced a claim's data after an observation."""
+    earlier = get_annotations(observed.live.get((CLAIM, get_name(claim))))
+    return is_restored(claim) and get_annotations(claim)[RESTORED_ANNOTATION] != earlier.get(RESTORED_ANNOTATION)
+
+
 def is_from_lost_node(claim: Document) -> bool:
     """Return whether a restore has replaced a lost node's volume, and no release has succeeded on its data yet."""
     return LOST_NODE_ANNOTATION in get_annotations(claim)
