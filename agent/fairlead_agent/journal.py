@@ -222,7 +222,9 @@ def _to_document(persistent: PersistentState) -> dict[str, Any]:
 def _from_document(document: dict[str, Any]) -> PersistentState:
     """Decode the JSON of the agent's journal file into the state that survives a restart of the agent."""
     assignment_json = {key: document.get(key, []) for key in ("questions", "actions")} | document["assignment"]
+    files = assignment_json.pop("files", ())
     message = json_format.ParseDict(assignment_json, session_pb2.Assignment())
+    message.files.extend(map(_parse_file, files))
     for task in message.tasks:
         task.capabilities.extend(document.get("capabilities", {}).get(task.component, ()))
     return PersistentState(
@@ -260,7 +262,14 @@ def _fallback_to_document(fallback: Fallback) -> dict[str, Any]:
 def _fallback_from_document(document: dict[str, Any]) -> Fallback:
     """Decode the task and files that a container update would roll back to from the journal's JSON."""
     task = json_format.ParseDict(document["task"], task_pb2.TaskSpec())
-    files = [json_format.ParseDict(item, task_pb2.FileSpec()) for item in document["files"]]
+    files = map(_parse_file, document["files"])
     return Fallback(
         from_message(task, TaskSpec), document["hash"], tuple(from_message(item, FileSpec) for item in files)
     )
+
+
+def _parse_file(document: dict[str, Any]) -> task_pb2.FileSpec:
+    """Decode a file. Protobuf writes standard Base64, but reads it with a decoder for the URL-safe alphabet."""
+    file = json_format.ParseDict({**document, "content": ""}, task_pb2.FileSpec())
+    file.content = b64decode(document.get("content", ""))
+    return file

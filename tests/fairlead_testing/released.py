@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
+from unittest.mock import patch
 
 import grpc_tools
 import pytest
@@ -104,7 +105,7 @@ class FairleadRelease:
         """Return the recorded messages of `sender` ("agent" or "controller") as the current code receives them."""
         released_type = _compile_messages(self.directory / "proto")[message_type.DESCRIPTOR.full_name]
         records = map(json.loads, self.read_text(f"{node}/session.jsonl").splitlines())
-        messages = (json_format.ParseDict(record[sender], released_type()) for record in records if sender in record)
+        messages = (_parse_message(record[sender], released_type) for record in records if sender in record)
         return [message_type.FromString(message.SerializeToString()) for message in messages]
 
     def understands(self, message: Message) -> bool:
@@ -182,3 +183,9 @@ def _compile_messages(proto: Path) -> dict[str, Any]:
         assert protoc.main(["protoc", *options, *sources]) == 0
         descriptors = descriptor_pb2.FileDescriptorSet.FromString(Path(file.name).read_bytes())
     return message_factory.GetMessages(descriptors.file, DescriptorPool())
+
+
+def _parse_message(document: dict[str, Any], message_type: type[Message]) -> Message:
+    """Parse protobuf's JSON. Protobuf writes standard Base64, but reads it with a decoder for the URL-safe alphabet."""
+    with patch.object(json_format.base64, "urlsafe_b64decode", base64.b64decode):
+        return json_format.ParseDict(document, message_type())

@@ -39,7 +39,7 @@ from fairlead_wire.protocol.assignment import (
 from fairlead_wire.protocol.assignment_messages import decode_assignment
 from fairlead_wire.protocol.snapshots import Snapshot
 
-CONFIG = FileSpec.from_content("/etc/etcd.yaml", b"\x00\xff binary", secret=True)
+CONFIG = FileSpec.from_content("/etc/etcd.yaml", b"\xfb\xff\x00 binary", secret=True)
 PUBLIC_FILE = FileSpec.from_content("/etc/ca.crt", "public")
 PASSWORD = b"correct-horse-battery"
 CERTIFICATE = CertificateSpec("/etc/a.crt", "etcd", "a", "o", ("n",), ("10.0.0.1",), True, True)
