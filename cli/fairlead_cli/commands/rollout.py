@@ -40,10 +40,7 @@ from fairlead_cli.render.rollouts.revisions import format_history, format_revisi
 from fairlead_wire.display.fleet_summary import describe_change
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.display.rolling import (
-    AWAIT_DROP,
-    AWAIT_FINALIZE,
     describe_keys,
-    get_running_phase,
     is_awaiting_approval,
 )
 from fairlead_wire.errors import Invalid, Refused
@@ -163,7 +160,9 @@ def resume(
     yes: YesFlag = False,
     wait: WaitFlag = True,
     output: OutputOption = OutputFormat.TABLE,
-    no_approve: Annotated[bool, typer.Option("--no-approve", help="Never approve an irreversible step.")] = False,
+    no_approve: Annotated[
+        bool, typer.Option("--no-approve", help="Neither prompt nor fail if the operation only awaits approval.")
+    ] = False,
     skip_workloads: Annotated[
         bool, typer.Option("--skip-workloads", help="End the current wave although its workloads are not ready again.")
     ] = False,
@@ -171,8 +170,8 @@ def resume(
 ) -> None:
     """Resume a paused or failed operation.
 
-    In a script or with --yes, the command also approves a cluster's operation that awaits approval. On a terminal, it
-    only ends a pause or retries a failure. If there is neither, it prompts like `fairlead rollout confirm`.
+    The command ends a pause or retries a failure. If the operation only awaits approval, the command prompts like
+    `fairlead rollout confirm` on a terminal. In a script or with --yes, it approves nothing, and fails.
 
     Ctrl-C stops watching the progress but does not cancel the operation.
     """
@@ -183,16 +182,18 @@ def resume(
         rotate_ca(context, resume=True, no_drop=True, dry_run=dry_run, output=output)
         return
     run = OperationRun(context, wait, output)
-    approve = False if no_approve else None
-    if is_interactive() and not (yes or no_approve):
-        operation = _fetch_operation(run, name)
-        if approve := is_awaiting_approval(operation) and not operation.rolling.on_hold:
-            _confirm_approval(run, operation, dry_run)
-    if approve is False:
-        _require_no_implicit_approval(run, name)
+    operation = _fetch_operation(run, name)
+    needs_approval = is_awaiting_approval(operation) and not (operation.rolling.on_hold or no_approve)
+    if needs_approval:
+        if yes or not is_interactive():
+            raise Refused(
+                f"The operation in cluster {name} awaits the approval of an irreversible step. Nothing was changed.",
+                f"To approve that step, run `{run.program} rollout confirm {name}`.",
+            )
+        _confirm_approval(run, operation, dry_run)
     if dry_run:
-        _preview_resume(run, name, approve, skip_workloads)
-    _resume_cluster(run, name, approve, skip_workloads)
+        _preview_resume(run, name, skip_workloads)
+    _resume_cluster(run, name, needs_approval, skip_workloads)
 
 
 @app.command(epilog=format_examples("fairlead rollout confirm main", "fairlead rollout confirm --fleet-ca --yes"))
@@ -439,23 +440,10 @@ def _confirm_approval(run: OperationRun, operation: Operation, dry_run: bool) ->
     require_consent(f"{action}?{warning}")
 
 
-def _require_no_implicit_approval(run: OperationRun, name: str) -> None:
-    """Raise `Refused` if resuming would approve. A controller that ignores `approve` never sets `awaits_approval`."""
-    operation = _fetch_operation(run, name)
-    is_waiting = operation.rolling.paused and get_running_phase(operation) in (AWAIT_FINALIZE, AWAIT_DROP)
-    if is_waiting and not operation.rolling.awaits_approval:
-        raise Refused(
-            "The controller is too old to resume without approving the irreversible step. Nothing was changed.",
-            f"Upgrade the controller, or approve the step with `{run.program} rollout resume {name} --yes`.",
-        )
-
-
-def _preview_resume(run: OperationRun, name: str, approve: bool | None, skip_workloads: bool) -> None:
-    """Print what `_resume_cluster` would continue or approve, and exit."""
+def _preview_resume(run: OperationRun, name: str, skip_workloads: bool) -> None:
+    """Print what `_resume_cluster` would continue, and exit."""
     cluster = run_with_client(run.context, lambda client: get_cluster(client, name))
     operation = cluster.phased_operation
-    if approve is not False and is_awaiting_approval(operation):
-        _confirm_approval(run, operation, dry_run=True)
     data = {"operation": to_plain(operation) if operation.name else None, "approves": False}
     state = f"The rollout of cluster {name} is {'paused' if cluster.paused else 'not paused'}."
     effect = "This will end a pause or retry a failure, and approve nothing."
@@ -464,7 +452,7 @@ def _preview_resume(run: OperationRun, name: str, approve: bool | None, skip_wor
     exit_with_preview(run.output, data, format_rolling_summary(operation) or state, effect)
 
 
-def _resume_cluster(run: OperationRun, name: str, approve: bool | None, skip_workloads: bool = False) -> None:
+def _resume_cluster(run: OperationRun, name: str, approve: bool, skip_workloads: bool = False) -> None:
     request = clusters_pb2.ResumeRolloutRequest(name=f"clusters/{name}", approve=approve, skip_workloads=skip_workloads)
     response = run.call(lambda client: client.clusters.ResumeRollout, request)
     subject = f"{response.operation.rolling.kind or 'rollout'} of cluster {name}"

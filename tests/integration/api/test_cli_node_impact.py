@@ -42,7 +42,8 @@ def command(request: pytest.FixtureRequest, beside: ThreadedServer, control_plan
         beside.server.ahead = RECONNECT_GRACE_SECONDS
     add_database(control_plane, node)
     if request.param == "replace":
-        return ["node", "replace", node, "--with", "web-1", "--no-wait"]  # a fake agent changes no etcd members
+        # A fake agent changes no etcd members.
+        return ["node", "replace", node, "--with", "web-1", "--no-wait", "--no-move-volumes"]
     return ["node", request.param, node]
 
 

@@ -1,4 +1,4 @@
-"""`fairlead node replace` moves local volumes, unless a script has accepted that they stay."""
+"""`fairlead node replace` moves local volumes, unless the user wants them to stay."""
 
 import dataclasses
 import io
@@ -34,16 +34,16 @@ def is_leaving(fairlead):
     return json.loads(fairlead("node", "show", "lab-2", "-o", "json").out).get("leaving", False)
 
 
-def test_a_confirmation_in_a_script_moves_nothing(world, fairlead):
-    result = fairlead(*REPLACE, "-y")
-    assert (result.code, world.list_operations(), is_leaving(fairlead)) == (0, [], True), result
+@pytest.mark.parametrize(("flags", "targets"), [((), ["lab-4"]), (("--no-move-volumes",), [])])
+def test_a_script_moves_the_volumes_by_default(world, fairlead, flags, targets):
+    result = fairlead(*REPLACE, "-y", *flags)
+    assert (result.code, [item.node for item in world.list_operations()]) == (0, targets), result
+    assert is_leaving(fairlead)
 
 
 def test_one_prompt_covers_the_move(world, fairlead, monkeypatch):
-    monkeypatch.setattr(replace, "is_interactive", lambda: True)
-    plain = fairlead(*REPLACE, "--dry-run")
-    assert (DATA.path in plain.out, "--move-volumes" in plain.out) == (True, True), plain
-    preview = fairlead(*REPLACE, "--dry-run", "--move-volumes")
+    assert DATA.path in fairlead(*REPLACE, "--dry-run", "--no-move-volumes").out
+    preview = fairlead(*REPLACE, "--dry-run")
     assert (DATA.claim in preview.out, DATA.path in preview.out, world.list_operations()) == (True, False, []), preview
     monkeypatch.setattr("sys.stdin", io.StringIO("lab-2\n"))
 
@@ -53,13 +53,10 @@ def test_one_prompt_covers_the_move(world, fairlead, monkeypatch):
     assert is_leaving(fairlead)
 
 
-@pytest.mark.parametrize("flags", [(), ("--move-volumes",)])
-def test_an_impossible_move_blocks_only_if_requested(world, fairlead, monkeypatch, flags):
-    monkeypatch.setattr(replace, "is_interactive", lambda: True)
+def test_an_impossible_move_keeps_the_node(world, fairlead, monkeypatch):
     monkeypatch.setattr(volume_moves, "send_request", Mock(side_effect=Refused("not in cluster")))
-    monkeypatch.setattr("sys.stdin", io.StringIO("lab-2\n"))
-    result = fairlead(*REPLACE, *flags)
-    assert ("not in cluster" in result.err, is_leaving(fairlead)) == (True, not flags), result
+    fairlead(*REPLACE, "-y").expect_error("not in cluster", "--no-move-volumes")
+    assert not is_leaving(fairlead)
 
 
 def test_a_skipped_handover_is_reported(world, fairlead):
@@ -94,13 +91,13 @@ def test_outdated_agents_block_a_handover(world, beside, fairlead, monkeypatch):
         "fairlead_controller.api.actions.replace_node.find_controller_successor", lambda *_: resolve("lab-1")
     )
     monkeypatch.setattr(handover, "open_servers", Mock(side_effect=AssertionError))
-    result = fairlead(*REPLACE, "--handover", "-y")
+    result = fairlead(*REPLACE, "-y")
     assert (result.code, "lab-3" in result.err, is_leaving(fairlead)) == (1, True, False), result
 
 
 def test_a_failed_move_keeps_the_node(world, fairlead):
     world.errors["stage"] = Refused("The disk is full.")
-    result = fairlead(*REPLACE, "--move-volumes", "-y")
+    result = fairlead(*REPLACE, "-y")
     assert (result.code, len(world.list_operations()), is_leaving(fairlead)) == (1, 1, False), result
 
 
@@ -115,7 +112,7 @@ def test_a_repeated_command_waits_for_the_running_move(world, fairlead, monkeypa
         return follow(*arguments)
 
     monkeypatch.setattr(volume_moves, "follow_operations", finish_move)
-    result = fairlead(*REPLACE, "--move-volumes", "-y")
+    result = fairlead(*REPLACE, "-y")
     assert (result.code, len(world.list_operations()), is_leaving(fairlead)) == (0, 1, True), result
 
 
@@ -137,7 +134,7 @@ def test_moves_are_confirmed_after_the_replacement(world, fairlead, monkeypatch,
     if has_left:
         monkeypatch.setattr(volume_moves.VolumeMoves, "move", move_and_leave)
     monkeypatch.setattr(replace, "follow_operation", lambda _, operation, __: resolve(operation))
-    result = fairlead(*REPLACE[:-1], "--move-volumes", "-y", "-o", "json")
+    result = fairlead(*REPLACE[:-1], "-y", "-o", "json")
     assert json.loads(result.out)["successor"] == "nodes/lab-4", result
     assert [item.phase.value in ("discard", "succeeded") for item in world.list_operations()] == [True]
 

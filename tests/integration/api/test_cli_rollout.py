@@ -13,7 +13,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from fairlead_controller.api.actions.pausing import set_rollout_paused
 from fairlead_controller.model.security.keys import KeyName
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import SPEC, CliResult, Run
@@ -109,20 +108,14 @@ def test_resume_prompts_on_a_terminal_before_it_drops_a_ca(rotation: RotatingFle
     assert (terminal("y\n", "rollout", "resume", "lab").code, has_old_ca(rotation)) == (0, False)
 
 
-def test_no_approve_is_refused_if_the_controller_would_ignore_it(
-    rotation: RotatingFleet, fairlead: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    api = "fairlead_controller.api"
-    monkeypatch.setattr(f"{api}.views.phases.awaits_approval", lambda _: False)
-    monkeypatch.setattr(f"{api}.services.clusters.set_rollout_paused", lambda *args: set_rollout_paused(*args[:3]))
-    for flags in ((), ("--dry-run",)):
-        result = fairlead("rollout", "resume", "lab", "--no-approve", *flags)
-        assert has_old_ca(rotation)
-        result.expect_error("--yes")
+@pytest.mark.parametrize("flags", [(), ("--yes",), ("--dry-run",)])
+def test_resume_approves_nothing_in_a_script(rotation: RotatingFleet, fairlead: Run, flags: tuple[str, ...]) -> None:
+    fairlead("rollout", "resume", "lab", *flags).expect_error("rollout confirm lab")
+    assert has_old_ca(rotation)
 
 
 def test_dry_run_reports_an_approval_and_keeps_the_ca(rotation: RotatingFleet, fairlead: Run) -> None:
-    for verb, approves in (("confirm", True), ("resume", True), ("resume --no-approve", False)):
+    for verb, approves in (("confirm", True), ("resume --no-approve", False)):
         result = fairlead("rollout", *verb.split(), "lab", "--yes", "--dry-run", "-o", "json")
         assert json.loads(result.out)["approves"] == approves
     assert (read_status(fairlead)["rolling"]["awaits_approval"], has_old_ca(rotation)) == (True, True)

@@ -156,9 +156,9 @@ def test_plan_explains_the_pending_restarts(fairlead: Run, fleet: RotatingFleet)
 def test_only_an_admin_can_approve_the_drop(fairlead: Run, fleet: RotatingFleet, beside: ThreadedServer) -> None:
     beside.context("operator", Role.OPERATOR)
     assert fairlead(*ROTATE_ETCD, *YES, "--pause-before-drop").code == 0
-    fairlead("--context", "operator", "rollout", "resume", "lab").expect_error("Permission denied", "admin")
+    fairlead("--context", "operator", "rollout", "confirm", "lab", "--yes").expect_error("Permission denied", "admin")
     assert fleet.read_rings()[KeyName.ETCD].previous is not None
-    assert fairlead("rollout", "resume", "lab").code == 0
+    assert fairlead("rollout", "confirm", "lab", "--yes").code == 0
     assert fleet.read_rings()[KeyName.ETCD].previous is None
     assert re.search(r"RotateKeys.*keys=etcd", fairlead("audit", "ls").out)
 

@@ -121,7 +121,7 @@ def test_a_lost_node_can_be_forgotten_during_the_suggested_move(
     monkeypatch.setattr("fairlead_controller.api.services.nodes.inspect_departure", lambda *_, **__: resolve(impact))
     world.errors["stage"] = Unreachable("No bucket.")
     beside.do(world.lab.connect("lab-4", ""))
-    result = fairlead("node", "replace", "lab-2", "--dry-run")
+    result = fairlead("node", "replace", "lab-2", "--dry-run", "--no-move-volumes")
     [move] = re.findall("fairlead volume (.+)", result.out)
     read_json(fairlead, f"{move.replace('NODE', 'lab-3')} -y --no-wait")
     beside.do(world.lab.disconnect("lab-2"))

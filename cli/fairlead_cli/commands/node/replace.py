@@ -27,7 +27,6 @@ from fairlead_cli.connection.lookup import get_config
 from fairlead_cli.framework.operation import OperationRun, follow_operation, format_command, handle_interrupt
 from fairlead_cli.framework.options import DryRunFlag, YesOption, format_examples, get_global_options, run_with_client
 from fairlead_cli.framework.output import OutputFormat, OutputOption, exit_with_preview, print_result
-from fairlead_cli.framework.prompts import is_interactive
 from fairlead_cli.kubeconfigs.kubeconfig_file import (
     build_node_context_name,
     get_default_path,
@@ -46,9 +45,7 @@ EXAMPLES = format_examples(
     "fairlead node replace web-2                        # use an unassigned node or a worker",
     "fairlead node replace web-2 --with web-4           # use node web-4",
     "fairlead node replace web-2 --yes web-2 --no-wait  # do not prompt or wait",
-    "fairlead node replace web-1 --with web-4 --move-volumes --handover --yes",
 )
-_GUIDED_DEFAULT = "Default: on if the command prompts on a terminal."
 
 
 def replace(
@@ -70,17 +67,14 @@ def replace(
         ),
     ] = Path("cluster.yaml"),
     move_volumes: Annotated[
-        bool | None,
-        typer.Option(
-            "--move-volumes/--no-move-volumes",
-            help=f"Move a running node's local volumes to the new node. {_GUIDED_DEFAULT}",
-        ),
-    ] = None,
+        bool,
+        typer.Option("--move-volumes/--no-move-volumes", help="Move a running node's local volumes to the new node."),
+    ] = True,
     hand_over: Annotated[
         bool | None,
         typer.Option(
             "--handover/--no-handover",
-            help=f"If the node runs the controller, move the controller to another node over SSH. {_GUIDED_DEFAULT}",
+            help="If the node runs the controller, move the controller to another node over SSH. Default: on.",
         ),
     ] = None,
     host: Annotated[
@@ -112,20 +106,17 @@ def replace(
 
     If `controlPlane.nodes` lists the old node, the command updates that list in the cluster and in your spec file.
 
-    On a terminal, the command first moves a running node's local volumes, and the controller if the node runs it. With
-    --yes, --dry-run or in a script, add --move-volumes and --handover.
+    The command first moves a running node's local volumes, and the controller if the node runs it.
     The preview lists the data that stays on the old server.
 
     Ctrl-C stops watching the progress but does not cancel the replacement. Run the same command to resume watching.
     """
-    # In scripts, a confirmation has always meant that the volumes and the controller stay on the server.
-    is_guided = not yes and not dry_run and is_interactive()
     run = OperationRun(context, output=output)
     retry_command = format_command(context)
     request = nodes_pb2.ReplaceNodeRequest(name=f"nodes/{name}", successor=f"nodes/{successor}" if successor else "")
     with ExitStack() as stack:
         handover = None
-        if is_guided if hand_over is None else hand_over:
+        if hand_over is not False:
             from fairlead_cli.commands.node.handover import Handover  # slow to import
             from fairlead_cli.install.access import FleetAccess
 
@@ -135,10 +126,9 @@ def replace(
                 stack, FleetAccess(retry_command, skip_checks or (), "", selected), ssh, controller_host
             )
             handover.resume(name, dry_run)
-        may_move = is_guided if move_volumes is None else move_volumes
-        preview = _request_preview(run, request, may_move)
+        preview = _request_preview(run, request, move_volumes)
         moves = VolumeMoves(run, preview.node)
-        first_steps = moves.prepare(preview, is_required=bool(move_volumes)) if may_move else []
+        first_steps = moves.prepare(preview) if move_volumes else []
         if handover:
             first_steps += handover.prepare(preview, is_requested=bool(hand_over))
         _confirm(run, preview, first_steps, moves.claims, handover is not None, yes, dry_run)
@@ -155,7 +145,7 @@ def replace(
             )
             lines += handover.finish() if handover else ()
             if wait:
-                if may_move:
+                if move_volumes:
                     moves.confirm(response.operation.cluster)
                 lines += _advise_on_kubeconfig(get_short_name(response.operation.cluster), name, run.program)
     print_result(output, to_plain(response), lambda: "\n".join((*lines, *describe_leftovers(name, response.impact))))
@@ -194,9 +184,9 @@ def _confirm(
     impact = omit_claims(preview.impact, moved_claims)
     advice = suggest_volume_commands(preview.node, impact, run.program)
     if advice and preview.node.state == nodes_pb2.NODE_STATE_REACHABLE:
-        advice.append("To move them with this command, add --move-volumes.")
+        advice.append("To move them with this command, omit --no-move-volumes.")
     if preview.runs_controller and not is_handover:
-        advice.append(f"The controller keeps running on the server of {name}. To move it, add --handover.")
+        advice.append(f"The controller keeps running on the server of {name}. To move it, omit --no-handover.")
     if dry_run:
         document = {**to_plain(preview), "first_steps": first_steps}
         exit_with_preview(run.output, document, *summary, *impact.warnings, *advice)

@@ -26,8 +26,8 @@ class VolumeMoves:
     claims: set[str] = field(default_factory=set)
     _requests: list[volumes_pb2.MoveVolumeRequest] = field(default_factory=list)
 
-    def prepare(self, preview: nodes_pb2.ReplaceNodeResponse, is_required: bool) -> list[str]:
-        """Check each move, and return the consequences. If one is impossible, raise if `is_required`, or move none."""
+    def prepare(self, preview: nodes_pb2.ReplaceNodeResponse) -> list[str]:
+        """Check each move, and return the consequences. Raises `FairleadError` if one is impossible."""
         if self.node.state != nodes_pb2.NODE_STATE_REACHABLE:
             return []
         target = get_short_name(preview.successor)
@@ -41,12 +41,7 @@ class VolumeMoves:
             try:
                 change = send_request(self.run, request).change
             except FairleadError as error:
-                if not is_required:
-                    print_err(f"Warning: This command cannot move the volumes. {error.message}")
-                    self._requests.clear()
-                    self.claims.clear()
-                    return []
-                error.next_step = f"{error.next_step} To leave the volumes, omit --move-volumes.".lstrip()
+                error.next_step = f"{error.next_step} To leave the volumes, add --no-move-volumes.".lstrip()
                 raise
             request.validate_only = False
             self._requests.append(request)

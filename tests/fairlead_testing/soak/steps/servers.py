@@ -37,7 +37,7 @@ def replace_running_node(soak: Soak) -> None:
         lambda: all(can_take_over(node) for node in soak.model.members if node != old),
     )
     new = _add_spare_server(soak)
-    command = f"fairlead node replace {old} --with {new} --move-volumes --handover {SSH_OPTIONS}"
+    command = f"fairlead node replace {old} --with {new} {SSH_OPTIONS}"
     for node, rules in parse_firewall_advice(soak.user.read_output(f"{command} --dry-run"), "ufw").items():
         run_on_server(node, "\n".join(rules))
     preview = soak.user.json(f"{command} --dry-run")
