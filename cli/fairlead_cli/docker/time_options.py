@@ -10,10 +10,9 @@ import re
 from datetime import datetime, timedelta
 
 from fairlead_wire.errors import Invalid
+from fairlead_wire.util.durations import to_seconds
 
-_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_DURATION_PART = r"(\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h)"
-_DURATION = re.compile(rf"([+-]?)((?:{_DURATION_PART})+)")
+_DURATION = re.compile(r"[+-]?((\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h))+")
 _UNIX_TIMESTAMP = re.compile(r"\d{1,11}(\.\d{1,9})?")
 _DATE = re.compile(
     r"(?P<day>\d{4}-\d\d-\d\d)"
@@ -27,10 +26,9 @@ def parse_go_duration(text: str) -> float:
 
     Raises ValueError for any other text.
     """
-    if not (match := _DURATION.fullmatch(text)):
+    if not _DURATION.fullmatch(text):
         raise ValueError(f"{text!r} is not a valid duration (use a value such as 30s or 1m30s)")
-    sign = -1 if match[1] == "-" else 1
-    return sign * sum(float(count) * _UNITS[unit] for count, unit in re.findall(_DURATION_PART, match[2]))
+    return to_seconds(text)
 
 
 def parse_time_option(text: str, now: float, option: str) -> float:

@@ -8,8 +8,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 from fairlead_wire.kubernetes.helm_charts import RELEASE_PATTERN, format_chart_path
-
-_SECONDS_BY_UNIT = {"s": 1, "m": 60, "h": 3600}
+from fairlead_wire.util.durations import to_seconds
 
 
 class ChartReference(BaseModel):
@@ -51,4 +50,4 @@ class ReleaseEntry(ChartReference):
 
     @property
     def timeout_seconds(self) -> int:
-        return int(self.timeout[:-1]) * _SECONDS_BY_UNIT[self.timeout[-1]]
+        return int(to_seconds(self.timeout))

@@ -31,6 +31,7 @@ from fairlead_wire.display.formatting import (
     to_epoch_seconds,
 )
 from fairlead_wire.errors import Invalid, Problem, Refused
+from fairlead_wire.util.durations import to_seconds
 
 ClusterOption = Annotated[
     str,
@@ -61,7 +62,6 @@ ApproveOption = Annotated[
     bool, typer.Option("--approve", help="Require approval with `fairlead node approve` before a server joins.")
 ]
 
-_UNIT_SECONDS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
 
 DEFAULT_IMAGE_ADVICE = (
     "First load the agent image {} on the server: `fairlead images bundle load FILE agent --to ssh://root@SERVER`."
@@ -243,7 +243,7 @@ def parse_labels(texts: list[str]) -> dict[str, str]:
 def parse_duration(text: str) -> int:
     """Parse a duration such as "90", "30m", "1h" or "2d" into seconds. Raises `Invalid`."""
     match = re.fullmatch(r"(\d{1,9})(s|m|min|h|d)?", text.strip())
-    total = int(match[1]) * _UNIT_SECONDS[match[2] or "s"] if match else 0
+    total = int(to_seconds(match[1] + (match[2] or "s"))) if match else 0
     if not 0 < total < 2**31:
         raise Invalid(f"{text!r} is not a valid duration.", "Use a value such as 30m, 1h or 2d.")
     return total

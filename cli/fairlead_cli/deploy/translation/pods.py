@@ -16,10 +16,11 @@ from fairlead_cli.deploy.translation.mounts import Mounts
 from fairlead_cli.deploy.translation.network import Addresses
 from fairlead_cli.deploy.translation.objects import TEMPLATE_LABEL, build_labels, get_label
 from fairlead_cli.deploy.translation.probes import build_probes, find_health_command
-from fairlead_cli.deploy.translation.services import Role, Service, ServiceKind, parse_seconds
+from fairlead_cli.deploy.translation.services import Role, Service, ServiceKind
 from fairlead_cli.deploy.translation.sites import SitePorts, normalize_hostname
 from fairlead_cli.deploy.translation.writers import make_single_writer
 from fairlead_wire.kubernetes.object_fields import get_field, get_list
+from fairlead_wire.util.durations import to_seconds
 from fairlead_wire.util.hosts import is_host, is_host_name
 
 PRE_STOP_SECONDS = 5
@@ -86,7 +87,7 @@ class PodBuilder:
                 delay = HELD_PRE_STOP_SECONDS if port_names else STOP_FIRST_PRE_STOP_SECONDS
             for item in spec["containers"]:
                 item["lifecycle"] = {"preStop": {"sleep": {"seconds": delay}}}
-        grace_period = parse_seconds(service.spec.get("stop_grace_period") or DOCKER_STOP_GRACE_PERIOD)
+        grace_period = to_seconds(service.spec.get("stop_grace_period") or DOCKER_STOP_GRACE_PERIOD)
         spec["terminationGracePeriodSeconds"] = math.ceil(grace_period) + delay
         spec |= self._build_host_fields(service) | self._build_name_fields(service, addresses, stops_first)
         surge = 1 if self.target.memory_quota_bytes else MAX_SURGE

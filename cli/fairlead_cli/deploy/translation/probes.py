@@ -12,9 +12,10 @@ from itertools import chain
 
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.process import escape_arguments
-from fairlead_cli.deploy.translation.services import Role, Service, parse_seconds, select_tcp
+from fairlead_cli.deploy.translation.services import Role, Service, select_tcp
 from fairlead_cli.deploy.translation.sites import Site
 from fairlead_wire.kubernetes.object_fields import get_map
+from fairlead_wire.util.durations import to_seconds
 
 MAX_START_SECONDS = 3600
 MAX_PERIOD_SECONDS = 10
@@ -142,7 +143,7 @@ def _build_health_probes(service: Service, command: list[str]) -> Document:
 
     def read_seconds(key: str) -> float:
         nanoseconds = inherited.get(key.title(), 0)
-        return parse_seconds(own.get(key, "")) or nanoseconds / 1e9 or _DOCKER_DEFAULT_SECONDS
+        return to_seconds(own.get(key, "")) or nanoseconds / 1e9 or _DOCKER_DEFAULT_SECONDS
 
     retries = own.get("retries") or inherited.get("Retries") or _DOCKER_DEFAULT_RETRIES
     period = min(math.ceil(read_seconds("interval")), MAX_PERIOD_SECONDS)

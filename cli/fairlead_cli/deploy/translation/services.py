@@ -17,8 +17,6 @@ MAX_PORT = 65535
 ROLE_LABEL = "fairlead.dev/role"
 COMPLETED = "service_completed_successfully"
 _PORT_RANGE = re.compile(r"(?:.*:)?(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp))?", re.IGNORECASE)
-_DURATION_PART = re.compile(r"([\d.]+)(h|ms|m|s|[uµ]s|ns)")
-_UNIT_SECONDS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 
 Port = tuple[int, str]
 """A number and a protocol, such as (53, "UDP")."""
@@ -161,8 +159,3 @@ def _expand_range(text: str) -> Iterator[Port]:
 def select_tcp(ports: Iterable[Port]) -> list[int]:
     """Return the numbers of the TCP ports."""
     return [number for number, protocol in ports if protocol == "TCP"]
-
-
-def parse_seconds(duration: str) -> float:
-    """Return the seconds in a duration as Compose prints it, such as "1m30s"."""
-    return sum(float(number) * _UNIT_SECONDS.get(unit, 0.0) for number, unit in _DURATION_PART.findall(duration))

@@ -12,10 +12,10 @@ from pydantic import (
 from fairlead_controller.model.backups.window import WINDOW_PATTERN, DailyWindow
 from fairlead_controller.model.spec_fields import (
     NOT_BOOLEAN,
-    SECONDS_BY_UNIT,
     Addon,
     coerce_to_str,
 )
+from fairlead_wire.util.durations import to_seconds
 
 _Interval = Annotated[str, Field(pattern=r"^[0-9]{1,5}[smhd]$"), BeforeValidator(coerce_to_str)]
 _Retention = Annotated[int, Field(ge=1, le=1000), NOT_BOOLEAN]
@@ -33,7 +33,7 @@ class _Schedule(Addon):
     @property
     def interval_seconds(self) -> int:
         """The time between two scheduled backups."""
-        return int(self.interval[:-1]) * SECONDS_BY_UNIT[self.interval[-1]]
+        return int(to_seconds(self.interval))
 
 
 class VolumeBackupSettings(_Schedule):

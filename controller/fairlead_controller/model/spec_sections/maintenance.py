@@ -12,10 +12,10 @@ from pydantic import (
 from fairlead_controller.model.backups.window import WINDOW_PATTERN, DailyWindow
 from fairlead_controller.model.reboot_window import Weekday, WeeklyWindow
 from fairlead_controller.model.spec_fields import (
-    SECONDS_BY_UNIT,
     SpecSection,
     coerce_to_str,
 )
+from fairlead_wire.util.durations import to_seconds
 
 
 class UpgradeOptions(SpecSection):
@@ -28,7 +28,7 @@ class UpgradeOptions(SpecSection):
     @property
     def drain_seconds(self) -> int:
         """The time limit for draining one node, or 0 if nodes are not drained."""
-        return int(self.drain_timeout[:-1]) * SECONDS_BY_UNIT[self.drain_timeout[-1]] if self.drain else 0
+        return int(to_seconds(self.drain_timeout)) if self.drain else 0
 
 
 class RebootWindow(SpecSection):
