@@ -18,7 +18,7 @@ from typing import Any
 from fairlead_agent.effects import HostFailure
 from fairlead_agent.kubernetes.client import Document, KubernetesApi
 from fairlead_agent.kubernetes.errors import ApiFailure
-from fairlead_wire.kubernetes.object_fields import get_field
+from fairlead_wire.kubernetes.leases import LeaseWatch, get_holder
 from fairlead_wire.util.cancellation import run_shielded
 
 NAME, NAMESPACE = "fairlead-helm", "kube-system"
@@ -38,8 +38,7 @@ class HelmLock:
 
     def __init__(self, api: KubernetesApi) -> None:
         self._api = api
-        self._last_seen = ("", 0.0)
-        """The Lease's resource version, and the loop time at which this agent first saw that version."""
+        self._watch = LeaseWatch()
 
     async def find_other_holder(self, node: str) -> str:
         """Return the other node that holds the Lease, or "" if this node can take it."""
@@ -66,11 +65,8 @@ class HelmLock:
             await run_shielded(self._release(node, working))
 
     def _get_active_holder(self, lease: Document | None, node: str) -> str:
-        holder, now = _get_holder(lease), asyncio.get_running_loop().time()
-        version = str(get_field(lease, "metadata", "resourceVersion"))
-        if self._last_seen[0] != version:
-            self._last_seen = (version, now)
-        return holder if holder != node and now - self._last_seen[1] < LEASE_SECONDS else ""
+        holder = self._watch.find_active_holder(lease, asyncio.get_running_loop().time(), LEASE_SECONDS)
+        return "" if holder == node else holder
 
     async def _acquire(self, lease: Document | None, node: str) -> bool:
         try:
@@ -105,7 +101,7 @@ class HelmLock:
 
     async def _read_own_lease(self, node: str) -> Document:
         lease = await self._api.get(f"{LEASES}/{NAME}")
-        if lease is None or _get_holder(lease) != node:
+        if lease is None or get_holder(lease) != node:
             raise HostFailure("Helm was stopped, because another node has taken over")
         return lease
 
@@ -133,10 +129,6 @@ class HelmLock:
             await self._revoke_access()
             preconditions = {"resourceVersion": lease["metadata"]["resourceVersion"]}
             await self._api.delete(f"{LEASES}/{NAME}", preconditions=preconditions)
-
-
-def _get_holder(lease: Document | None) -> str:
-    return str(get_field(lease, "spec", "holderIdentity") or "")
 
 
 def _build_binding(account: str) -> dict[str, Any]:

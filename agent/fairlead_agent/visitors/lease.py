@@ -11,6 +11,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 from fairlead_agent.kubernetes.client import Document, KubernetesApi
+from fairlead_wire.kubernetes.leases import LeaseWatch
 from fairlead_wire.kubernetes.object_fields import get_annotations, get_field
 from fairlead_wire.protocol.dns_failover import DnsStatus
 from fairlead_wire.protocol.dns_failover_messages import decode_value, encode_value
@@ -29,25 +30,22 @@ class KeeperLease:
         self._api = api
         self._monotonic = monotonic
         self._wall = wall
-        self._version = ""
-        self._changed_at = 0.0
+        self._watch = LeaseWatch()
         self._written_version = ""
 
     @property
     def is_own(self) -> bool:
         """Whether the Lease was unchanged since this agent's last write, when it was last read."""
-        return bool(self._version) and self._version == self._written_version
+        return bool(self._watch.version) and self._watch.version == self._written_version
 
     async def read_if_available(self, node: str) -> DnsStatus | None:
         """Return the stored status, or None while another node holds the Lease."""
         lease = await self._api.get(f"{LEASES}/{NAME}")
-        self._remember(lease)
-        holder = get_field(lease, "spec", "holderIdentity")
         seconds = get_field(lease, "spec", "leaseDurationSeconds") or 0
+        holder = self._watch.find_active_holder(lease, self._monotonic(), seconds)
         # After a restart of this agent, the DNS client of the previous process may still be running.
         is_own = holder == node and (self.is_own or seconds <= LEASE_SECONDS)
-        is_held = holder and not is_own and self._monotonic() - self._changed_at < seconds
-        return None if is_held else _read_status(lease)
+        return None if holder and not is_own else _read_status(lease)
 
     async def write(self, status: DnsStatus, seconds: float = LEASE_SECONDS) -> None:
         """Store the status, and hold the Lease for its keeper. This fails if it has changed since it was read."""
@@ -57,18 +55,13 @@ class KeeperLease:
             "leaseDurationSeconds": int(seconds),
             "renewTime": f"{datetime.fromtimestamp(self._wall(), UTC):%Y-%m-%dT%H:%M:%S.%fZ}",
         }
-        if self._version:
-            patch = {"metadata": {**metadata, "resourceVersion": self._version}, "spec": spec}
-            self._remember(await self._api.patch(f"{LEASES}/{NAME}", patch))
+        if self._watch.version:
+            patch = {"metadata": {**metadata, "resourceVersion": self._watch.version}, "spec": spec}
+            lease = await self._api.patch(f"{LEASES}/{NAME}", patch)
         else:
-            self._remember(await self._api.create(LEASES, {"metadata": metadata, "spec": spec}))
-        self._written_version = self._version
-
-    def _remember(self, lease: Document | None) -> None:
-        version = get_field(lease, "metadata", "resourceVersion") or ""
-        if version != self._version:
-            self._version = version
-            self._changed_at = self._monotonic()
+            lease = await self._api.create(LEASES, {"metadata": metadata, "spec": spec})
+        self._watch.observe(lease, self._monotonic())
+        self._written_version = self._watch.version
 
 
 async def read_current_status(api: KubernetesApi, now: float) -> DnsStatus:

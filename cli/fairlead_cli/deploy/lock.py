@@ -22,7 +22,7 @@ from fairlead_cli.deploy.translation.objects import build_object
 from fairlead_cli.kubeconfigs.api_client import PATIENCE_SECONDS, ApiError
 from fairlead_cli.render.console import print_err
 from fairlead_wire.errors import FairleadError, Refused
-from fairlead_wire.kubernetes.object_fields import get_field
+from fairlead_wire.kubernetes.leases import LeaseWatch, get_holder
 from fairlead_wire.reasons import Reason
 
 NAME = "fairlead-deploy"
@@ -43,16 +43,12 @@ class _Lease:
 
     def acquire(self) -> None:
         deadline = time.monotonic() + MAX_WAIT_SECONDS
-        version = shown = None
-        changed_at = 0.0
+        watch = LeaseWatch()
+        shown = None
         while time.monotonic() < deadline:
             lease = self._namespace.api.get(self._path)
-            holder = get_field(lease, "spec", "holderIdentity")
-            if get_field(lease, "metadata", "resourceVersion") != version:
-                version = get_field(lease, "metadata", "resourceVersion")
-                changed_at = time.monotonic()
-            is_free = holder in (None, "", self._identity) or time.monotonic() - changed_at >= LEASE_SECONDS
-            if is_free and self._write(lease, PATIENCE_SECONDS):
+            holder = watch.find_active_holder(lease, time.monotonic(), LEASE_SECONDS)
+            if holder in ("", self._identity) and self._write(lease, PATIENCE_SECONDS):
                 self._renewer.start()
                 return
             if holder and holder != shown:
@@ -81,13 +77,13 @@ class _Lease:
         self._renewer.join(RENEWAL_SECONDS)  # A renewal would make the deletion fail.
         with suppress(FairleadError):  # The Lease then expires.
             lease = self._namespace.api.get(self._path, POLL_SECONDS)
-            if lease and lease["spec"].get("holderIdentity") == self._identity:
+            if lease and get_holder(lease) == self._identity:
                 condition = {"preconditions": {"resourceVersion": lease["metadata"]["resourceVersion"]}}
                 self._namespace.api.send("DELETE", self._path, condition, patience=0)
 
     def _renew(self, patience: float) -> None:
         lease = self._namespace.api.get(self._path, patience)
-        if get_field(lease, "spec", "holderIdentity") != self._identity:
+        if get_holder(lease) != self._identity:
             raise Refused(
                 f"This command lost its lock on project {self._namespace.name}, and has stopped.",
                 "Check `fairlead app history`, and run the command again.",
