@@ -33,10 +33,10 @@ from fairlead_controller.model.edition import Edition
 from fairlead_controller.plan.operations.copy_placement import get_copy_settings
 from fairlead_controller.plan.operations.copy_retention import KEPT_DAYS
 from fairlead_controller.plan.operations.copy_schedule import list_due_copies
-from fairlead_controller.volumes.cleanup import clean_repository
-from fairlead_controller.volumes.group_phases import GroupRunner
-from fairlead_controller.volumes.phases import PhaseRunner
-from fairlead_controller.volumes.repository import ResticRepository
+from fairlead_controller.volumes.execution.group_phases import GroupRunner
+from fairlead_controller.volumes.execution.phases import PhaseRunner
+from fairlead_controller.volumes.expiry.cleanup import clean_repository
+from fairlead_controller.volumes.repositories.repository import ResticRepository
 from fairlead_testing.lab import postgres_image
 from fairlead_testing.planner.world import build_cluster
 from fairlead_testing.volume_data_path import NODE, DataPath, run_data_path

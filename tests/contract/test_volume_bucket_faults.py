@@ -16,8 +16,8 @@ from fairlead_controller.backups.objects import outages
 from fairlead_controller.backups.objects.outages import Patience, use_patience
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.model.backups.volumes import LostFiles
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.damage import choose_repository
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
+from fairlead_controller.volumes.repositories.damage import choose_repository
 from fairlead_testing.faulty_link import FaultyLink
 from fairlead_testing.volume_data_path import NODE, run_data_path
 from fairlead_wire.errors import Refused

@@ -14,11 +14,11 @@ import pytest_asyncio
 
 from fairlead_agent.volumes import backup_copies, commands
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase
-from fairlead_controller.volumes.backup import back_up_group
-from fairlead_controller.volumes.backup_source import BackupSource
-from fairlead_controller.volumes.consistency import Freeze
-from fairlead_controller.volumes.phases import PhaseRunner
-from fairlead_controller.volumes.repository import ResticRepository
+from fairlead_controller.volumes.capture.backup import back_up_group
+from fairlead_controller.volumes.capture.backup_source import BackupSource
+from fairlead_controller.volumes.capture.consistency import Freeze
+from fairlead_controller.volumes.execution.phases import PhaseRunner
+from fairlead_controller.volumes.repositories.repository import ResticRepository
 from fairlead_testing.file_trees import change_tree, describe_tree
 from fairlead_testing.small_disk import mount_file_system
 from fairlead_testing.volume_data_path import NODE, run_data_path
@@ -174,7 +174,9 @@ async def test_damaged_copy_leaves_no_final_snapshot(bench, repository, final_pa
     volume = bench.create_volume()
     (Path(volume.path) / "static").write_bytes(os.urandom(100_000))
     placeholder = Path(get_copy_path(volume.path, BACKUP_COPY), "static")
-    monkeypatch.setattr("fairlead_controller.volumes.backup.upload_frozen", AsyncMock(side_effect=InterruptedError))
+    monkeypatch.setattr(
+        "fairlead_controller.volumes.capture.backup.upload_frozen", AsyncMock(side_effect=InterruptedError)
+    )
     with bench.run_pod(volume):
         await bench.back_up(repository, volume, 60)
         existing = await repository._list_snapshots()
@@ -185,7 +187,9 @@ async def test_damaged_copy_leaves_no_final_snapshot(bench, repository, final_pa
 
 
 async def test_shared_volume_with_a_slow_copy_is_uploaded_frozen(bench, repository, final_passes, monkeypatch):
-    monkeypatch.setattr("fairlead_controller.volumes.local_copy._copy_while_running", AsyncMock(return_value=1000))
+    monkeypatch.setattr(
+        "fairlead_controller.volumes.capture.local_copy._copy_while_running", AsyncMock(return_value=1000)
+    )
     volume = replace(bench.create_volume(), node="")
     with bench.run_pod(volume):
         await bench.back_up(repository, volume, 60)

@@ -22,14 +22,14 @@ from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase
 from fairlead_controller.store.sqlite_store import SqliteStore
-from fairlead_controller.volumes.backup import back_up_group
-from fairlead_controller.volumes.backup_source import BackupSource
-from fairlead_controller.volumes.catalog import VolumeCatalog, derive_password, get_repository_path
-from fairlead_controller.volumes.cleanup import clean_repository
-from fairlead_controller.volumes.consistency import FREEZE_ADVICE, Freeze, FreezeLimit
-from fairlead_controller.volumes.phases import PhaseRunner
-from fairlead_controller.volumes.rest_server import Grant
-from fairlead_controller.volumes.unchanged import renew_if_unchanged
+from fairlead_controller.volumes.capture.backup import back_up_group
+from fairlead_controller.volumes.capture.backup_source import BackupSource
+from fairlead_controller.volumes.capture.consistency import FREEZE_ADVICE, Freeze, FreezeLimit
+from fairlead_controller.volumes.capture.unchanged import renew_if_unchanged
+from fairlead_controller.volumes.execution.phases import PhaseRunner
+from fairlead_controller.volumes.expiry.cleanup import clean_repository
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog, derive_password, get_repository_path
+from fairlead_controller.volumes.repositories.rest_server import Grant
 from fairlead_testing.controller.fleet_server import open_test_channel
 from fairlead_testing.controller.tcp_proxy import TcpProxy
 from fairlead_testing.file_trees import describe_tree

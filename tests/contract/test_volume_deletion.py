@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock, MagicMock, patch
 import pytest
 
 from fairlead_controller.model.backups.volumes import VolumeInventory
-from fairlead_controller.volumes.catalog import VolumeCatalog
 from fairlead_controller.volumes.deletion import RepositoryDeleter
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.volume_data_path import NODE, run_data_path
 from fairlead_wire.errors import Refused
 

@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
-from fairlead_controller.volumes import local_restic, prune
-from fairlead_controller.volumes.catalog import RECORD_NAME
-from fairlead_controller.volumes.cleanup import clean_repository
-from fairlead_controller.volumes.rest_server import Grant
+from fairlead_controller.volumes.expiry.cleanup import clean_repository
+from fairlead_controller.volumes.repositories import local_restic, prune
+from fairlead_controller.volumes.repositories.catalog import RECORD_NAME
+from fairlead_controller.volumes.repositories.rest_server import Grant
 from fairlead_testing.volume_data_path import NODE, run_data_path
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason

@@ -11,8 +11,8 @@ from fairlead_agent.volumes import restic
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_checks import WEEK_SECONDS
-from fairlead_controller.volumes import prune_cache
-from fairlead_controller.volumes.cleanup import clean_repository
+from fairlead_controller.volumes.expiry.cleanup import clean_repository
+from fairlead_controller.volumes.repositories import prune_cache
 from fairlead_testing.volume_data_path import NODE, run_data_path
 from fairlead_testing.volume_traffic import measure_daily_percentages, write_file
 from fairlead_wire.errors import Refused

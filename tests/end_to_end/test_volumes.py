@@ -5,7 +5,7 @@ import pytest
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab, PodRuntime
-from fairlead_controller.volumes.objects import COMMAND_ANNOTATION, MODE_ANNOTATION
+from fairlead_controller.volumes.cluster.objects import COMMAND_ANNOTATION, MODE_ANNOTATION
 from fairlead_testing.lab import postgres_image
 from fairlead_testing.lab.busy_postgres import AMCHECK, IS_BALANCED, POD, build_server_script, query, record_rows
 from fairlead_testing.lab.labs import run_bare_servers

@@ -51,7 +51,7 @@ SOURCES: dict[str, tuple[Listener | str, ...]] = {
     "controller/fairlead_controller/images/registry_process.py": (REGISTRY,),
     "controller/fairlead_controller/process/leadership/health.py": (HEALTH, HEALTH),
     "controller/fairlead_controller/process/listeners.py": (ENROLLMENT, USER_API),
-    "controller/fairlead_controller/volumes/local_restic.py": (_UNIX_SOCKET,),
+    "controller/fairlead_controller/volumes/repositories/local_restic.py": (_UNIX_SOCKET,),
     "controller/fairlead_controller/web/site.py": (DASHBOARD, _UNIX_SOCKET),
     "deploy/images/go/acme-issuer/main.go": (_POD_PORT,),
     "deploy/images/go/image-service/image_service.go": (_UNIX_SOCKET,),

@@ -8,7 +8,7 @@ from fairlead_agent.host.copy_store import CopyStore
 from fairlead_controller.backups.storages import FleetSnapshotStorages
 from fairlead_controller.model.backups.volumes import get_holder
 from fairlead_controller.store.sqlite_store import SqliteStore
-from fairlead_controller.volumes.catalog import VolumeCatalog
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.released import FairleadRelease
 
 CLUSTER = "main"

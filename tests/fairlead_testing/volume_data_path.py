@@ -35,13 +35,13 @@ from fairlead_controller.model.backups.volumes import Volume, VolumeBackup
 from fairlead_controller.model.node import Node
 from fairlead_controller.plan.catalog import RESTIC_IMAGE
 from fairlead_controller.store.encryption import derive_backup_key
-from fairlead_controller.volumes.backup import back_up_group
-from fairlead_controller.volumes.backup_source import BackupSource
-from fairlead_controller.volumes.catalog import VolumeCatalog, get_repository_path
-from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.objects import VolumeUser
-from fairlead_controller.volumes.repository import ResticRepository
-from fairlead_controller.volumes.rest_server import Grant
+from fairlead_controller.volumes.capture.backup import back_up_group
+from fairlead_controller.volumes.capture.backup_source import BackupSource
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.objects import VolumeUser
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog, get_repository_path
+from fairlead_controller.volumes.repositories.repository import ResticRepository
+from fairlead_controller.volumes.repositories.rest_server import Grant
 from fairlead_testing.controller.fleet_server import FleetServer, run_fleet_server
 from fairlead_testing.images.engine_image import get_docker_socket
 from fairlead_testing.s3_server import S3Server, run_s3_server

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fairlead_controller.model.backups.volumes import Volume
-from fairlead_controller.volumes.catalog import VolumeCatalog
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.faulty_link import FaultyLink
 from fairlead_testing.volume_data_path import NODE, DataPath
 

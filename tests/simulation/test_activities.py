@@ -13,7 +13,7 @@ from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
 from fairlead.api.v1.rollbacks_pb2_grpc import RollbackServiceStub
 from fairlead_controller.model.backups.volumes import VolumePhase
 from fairlead_controller.plan.placement.outages import GRACE_SECONDS
-from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.execution.phases import PhaseRunner
 from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME, run_scenario
 from fairlead_testing.simulation.upgrade.scenario import NEW, change_spec
 from fairlead_testing.simulation.volumes.kubernetes import CLAIM

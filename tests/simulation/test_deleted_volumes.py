@@ -9,8 +9,8 @@ from fairlead.api.v1 import volumes_pb2
 from fairlead.api.v1.volumes_pb2_grpc import VolumeServiceStub
 from fairlead_agent.volumes import space
 from fairlead_controller.volumes import manager
-from fairlead_controller.volumes.final_copies import FinalCopier
-from fairlead_controller.volumes.repository import ResticRepository
+from fairlead_controller.volumes.execution.final_copies import FinalCopier
+from fairlead_controller.volumes.repositories.repository import ResticRepository
 from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME, run_scenario
 from fairlead_testing.simulation.volumes.copies import CopyScenario
 from fairlead_testing.simulation.volumes.fleet import ROOT

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from fairlead_controller.model.backups.volumes import VolumePhase
-from fairlead_controller.volumes import attempts
-from fairlead_controller.volumes.group_phases import GroupRunner
-from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.execution import attempts
+from fairlead_controller.volumes.execution.group_phases import GroupRunner
+from fairlead_controller.volumes.execution.phases import PhaseRunner
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.volumes.restic import FakeRestic
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario

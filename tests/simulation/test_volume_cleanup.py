@@ -6,10 +6,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from fairlead_controller.volumes import cleanup, garbage
-from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
 from fairlead_controller.volumes.deletion import RepositoryDeleter
+from fairlead_controller.volumes.expiry import cleanup
 from fairlead_controller.volumes.manager import ROUND_SECONDS
+from fairlead_controller.volumes.repositories import garbage
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.volumes.restic import FakeRestic
 from fairlead_testing.simulation.volumes.scenario import VolumeScenario

@@ -9,8 +9,8 @@ import pytest
 from fairlead_agent.volumes import backup_copies
 from fairlead_controller.model.backups.volumes import BackupMethod, VolumePhase
 from fairlead_controller.plan.operations.volume_groups import is_complete
-from fairlead_controller.volumes.phases import PhaseRunner
-from fairlead_controller.volumes.risks import list_warnings
+from fairlead_controller.volumes.execution.phases import PhaseRunner
+from fairlead_controller.volumes.planning.preview_warnings import list_warnings
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.upgrade.scenario import change_spec
 from fairlead_testing.simulation.volumes.fleet import LOG_PATH, _VolumeAgent

@@ -11,10 +11,10 @@ from grpc.aio import AioRpcError
 
 from fairlead_agent.volumes.generations import write_generation
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
-from fairlead_controller.volumes import survey
-from fairlead_controller.volumes.deletion_policy import DeletionPolicy, UnusedCause
-from fairlead_controller.volumes.missing import plan_missing
-from fairlead_controller.volumes.objects import RESET_ANNOTATION, build_claim, build_volume
+from fairlead_controller.volumes.cluster.objects import RESET_ANNOTATION, build_claim, build_volume
+from fairlead_controller.volumes.execution import survey
+from fairlead_controller.volumes.expiry.deletion_policy import DeletionPolicy, UnusedCause
+from fairlead_controller.volumes.planning.missing_volumes import plan_missing
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.user import CLUSTER
 from fairlead_testing.simulation.volumes.fleet import VOLUME_PATH

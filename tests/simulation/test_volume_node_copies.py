@@ -14,9 +14,9 @@ from fairlead_agent.volumes import backup_copies
 from fairlead_controller.api.views.volume_status import load_volume_status
 from fairlead_controller.model.backups.volumes import VolumePhase
 from fairlead_controller.store.encryption import derive_backup_key
-from fairlead_controller.volumes.catalog import RECORD_NAME
-from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
 from fairlead_controller.volumes.manager import VolumeManager
+from fairlead_controller.volumes.repositories.catalog import RECORD_NAME
 from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME, run_scenario
 from fairlead_testing.simulation.upgrade.scenario import change_spec
 from fairlead_testing.simulation.volumes.copies import CopyScenario

@@ -14,10 +14,10 @@ import pytest
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumePhase
 from fairlead_controller.plan.operations.volume_retention import MEMBER_RETENTION
 from fairlead_controller.plan.operations.volumes import PHASES, UNSTOPPABLE_PHASES
-from fairlead_controller.volumes import attempts
-from fairlead_controller.volumes.group_phases import GroupRunner
-from fairlead_controller.volumes.missing import plan_missing
-from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.execution import attempts
+from fairlead_controller.volumes.execution.group_phases import GroupRunner
+from fairlead_controller.volumes.execution.phases import PhaseRunner
+from fairlead_controller.volumes.planning.missing_volumes import plan_missing
 from fairlead_testing.simulation.logs import collect_unexpected_errors
 from fairlead_testing.simulation.restore.scenario import run_scenario
 from fairlead_testing.simulation.upgrade.scenario import change_spec

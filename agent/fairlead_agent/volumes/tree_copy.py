@@ -7,7 +7,7 @@ settled file gets a signature. Every other file is compared again in the next pa
 
 **Placeholders.** A file that has the same signature as in the previous backup is not copied. A sparse file with the
 same metadata takes its place, and restic takes the data from that backup. Each placeholder starts with random bytes,
-so the controller notices if restic ever reads one. See `fairlead_controller.volumes.local_copy`.
+so the controller notices if restic ever reads one. See `fairlead_controller.volumes.capture.local_copy`.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from fairlead.agent.v1 import volumes_pb2, volumes_pb2_grpc
 from fairlead_controller.dispatch.relays import FIRST_FRAME_TIMEOUT_SECONDS
 from fairlead_controller.grpc_server.caller import authenticate_node
 from fairlead_controller.store.port import Store
-from fairlead_controller.volumes.rest_server import Grant, RestConnection
+from fairlead_controller.volumes.repositories.rest_server import Grant, RestConnection
 
 
 class VolumeRepositoryService(volumes_pb2_grpc.VolumeRepositoryServiceServicer):

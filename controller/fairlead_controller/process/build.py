@@ -31,8 +31,8 @@ from fairlead_controller.reconcile.applications import ApplicationMonitor
 from fairlead_controller.reconcile.loop import ClusterReconciler
 from fairlead_controller.store.port import Store
 from fairlead_controller.updates.undo import undo_failed_update
-from fairlead_controller.volumes.holders import OpenNodeBucket
 from fairlead_controller.volumes.manager import VolumeManager
+from fairlead_controller.volumes.repositories.holders import OpenNodeBucket
 from fairlead_controller.web.site import DashboardSite
 from fairlead_controller.wiring.ports import Clock, ControllerBackups, FleetImages, SnapshotStorages
 from fairlead_wire.util.supervisor import Supervisor

@@ -15,7 +15,7 @@ from fairlead_controller.api.core import Core
 from fairlead_controller.model.notifications import SETTINGS_TOPIC, PatchCheck
 from fairlead_controller.store.port import Repositories
 from fairlead_controller.updates.decisions.patch_check import is_check_due, list_fleet_versions, record_lookups
-from fairlead_controller.volumes.drill import is_drill
+from fairlead_controller.volumes.cluster.drill import is_drill
 from fairlead_wire.images.patch_listing import LISTING_SECONDS, get_module, list_versions
 
 POLL_SECONDS = 600.0

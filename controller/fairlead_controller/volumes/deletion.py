@@ -19,9 +19,9 @@ from fairlead_controller.model.backups.volumes import VolumeInventory, VolumeRep
 from fairlead_controller.plan.operations.conflicts import Request, check_nodes_adopted
 from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.store.port import Repositories, Store
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.deletion_policy import DeletionPolicy, UnusedCause, check_not_in_use
+from fairlead_controller.volumes.expiry.deletion_policy import DeletionPolicy, UnusedCause, check_not_in_use
 from fairlead_controller.volumes.manager import VolumeManager
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_wire.errors import Missing, Refused
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.cancellation import run_shielded

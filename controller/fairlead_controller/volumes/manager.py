@@ -46,21 +46,22 @@ from fairlead_controller.plan.operations.effects import Effect
 from fairlead_controller.plan.operations.restore.progress import is_running as is_restoring
 from fairlead_controller.plan.operations.volume_groups import list_group
 from fairlead_controller.store.port import Repositories
-from fairlead_controller.volumes import drill, survey
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.cleanup import RepositoryCleaner
-from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.confirmation import check_contents_remain, list_confirmed_together
-from fairlead_controller.volumes.conflicts import check_not_changing, check_plan_current
-from fairlead_controller.volumes.copy_cleanup import CopyCleaner
-from fairlead_controller.volumes.driver import OperationDriver, fail_all, read_running_group
-from fairlead_controller.volumes.due import plan_due_backups, plan_due_copies
-from fairlead_controller.volumes.final_copies import FinalCopier
-from fairlead_controller.volumes.holders import CopyHolders, OpenNodeBucket
-from fairlead_controller.volumes.requests import VolumePlanner
-from fairlead_controller.volumes.tenant_limits import check_backups_cancelable, check_request_allowed
-from fairlead_controller.volumes.tenant_scope import TenantVolumes
-from fairlead_controller.volumes.usage import VolumeUsageMonitor
+from fairlead_controller.volumes.cluster import drill
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.usage import VolumeUsageMonitor
+from fairlead_controller.volumes.execution import survey
+from fairlead_controller.volumes.execution.conflicts import check_not_changing, check_plan_current
+from fairlead_controller.volumes.execution.driver import OperationDriver, fail_all, read_running_group
+from fairlead_controller.volumes.execution.final_copies import FinalCopier
+from fairlead_controller.volumes.expiry.cleanup import RepositoryCleaner
+from fairlead_controller.volumes.expiry.copy_cleanup import CopyCleaner
+from fairlead_controller.volumes.planning.confirmation import check_contents_remain, list_confirmed_together
+from fairlead_controller.volumes.planning.due_backups import plan_due_backups, plan_due_copies
+from fairlead_controller.volumes.planning.requests import VolumePlanner
+from fairlead_controller.volumes.planning.tenant_limits import check_backups_cancelable, check_request_allowed
+from fairlead_controller.volumes.planning.tenant_scope import TenantVolumes
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
+from fairlead_controller.volumes.repositories.holders import CopyHolders, OpenNodeBucket
 from fairlead_wire.errors import FairleadError, Refused, Unreachable
 from fairlead_wire.reasons import Reason
 from fairlead_wire.util.supervisor import Work

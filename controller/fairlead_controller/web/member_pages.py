@@ -23,7 +23,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.api.services.docker import DockerService
 from fairlead_controller.api.views.volume_messages import VolumeMessages, build_unsupported_message, hide_fleet
 from fairlead_controller.tenants.live_objects import MAX_NAMESPACE_OBJECTS, TenantObjects
-from fairlead_controller.volumes.coverage import find_schedule_gap
+from fairlead_controller.volumes.cluster.coverage import find_schedule_gap
 from fairlead_controller.web.containers import LogFollower, SendEvent, build_log_request, send_log_lines
 from fairlead_controller.web.html import load_macros
 from fairlead_controller.web.live_fragments import Fragments, LiveFragments

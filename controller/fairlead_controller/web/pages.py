@@ -29,7 +29,7 @@ from fairlead_controller.model.event import EventFilter
 from fairlead_controller.model.usage_history import UsageHistory
 from fairlead_controller.plan.status.checks import ROLLOUT_PAUSED
 from fairlead_controller.tenants.usage_reports import TenantReports
-from fairlead_controller.volumes.coverage import find_schedule_gap
+from fairlead_controller.volumes.cluster.coverage import find_schedule_gap
 from fairlead_controller.web.charts import build_charts
 from fairlead_controller.web.containers import LogFollower, follow_log, render_containers
 from fairlead_controller.web.event_list import OBJECT_UPKEEP_KINDS, OVERVIEW_HIDDEN_KINDS, ROUTINE_KINDS, EventQuery

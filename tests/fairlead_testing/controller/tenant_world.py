@@ -13,10 +13,10 @@ import pytest
 from fairlead_cli.local_state import contexts
 from fairlead_controller.model.backups.volumes import Volume, VolumeBackup, VolumeRepository
 from fairlead_controller.model.volume_usage import VolumeDirectory
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.objects import build_claim, build_volume
-from fairlead_controller.volumes.usage import VolumeUsageMonitor
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.objects import build_claim, build_volume
+from fairlead_controller.volumes.cluster.usage import VolumeUsageMonitor
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import CliResult, Run
 from fairlead_testing.controller.restore_agent import build_spec

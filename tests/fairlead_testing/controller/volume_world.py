@@ -20,12 +20,13 @@ from fairlead_controller.model.backups.volumes import (
     VolumeRepository,
 )
 from fairlead_controller.store.encryption import BackupKey
-from fairlead_controller.volumes import disks, group_phases
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.group_phases import GroupRunner
-from fairlead_controller.volumes.objects import VolumeUser
-from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.cluster import disks
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.objects import VolumeUser
+from fairlead_controller.volumes.execution import group_phases
+from fairlead_controller.volumes.execution.group_phases import GroupRunner
+from fairlead_controller.volumes.execution.phases import PhaseRunner
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.restore_agent import run_restorable_cluster
 from fairlead_wire.errors import FairleadError

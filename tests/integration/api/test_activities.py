@@ -14,7 +14,7 @@ from fairlead_controller.fleet_state.operation_state import store_operations
 from fairlead_controller.model.agent_upgrade import AgentUpgrade, UpgradeState
 from fairlead_controller.model.operation import OperationKind, OperationState
 from fairlead_controller.model.phased_operation import HALTED, PhasedOperation
-from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.execution.phases import PhaseRunner
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.api_server import open_user_channel
 from fairlead_testing.controller.volume_world import DATA, World

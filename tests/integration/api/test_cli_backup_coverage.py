@@ -15,7 +15,7 @@ from fairlead_cli.commands import backup_now, backups
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.volumes import CopyHolder
 from fairlead_controller.model.disk_usage import ControllerBackup, ControllerBackupStatus
-from fairlead_controller.volumes.holders import CopyHolders
+from fairlead_controller.volumes.repositories.holders import CopyHolders
 from fairlead_testing.controller.snapshot_agent import run_snapshot_agent
 from fairlead_testing.controller.volume_world import DATA, World
 from fairlead_wire.errors import FairleadError, Refused

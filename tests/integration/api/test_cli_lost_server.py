@@ -38,11 +38,11 @@ from fairlead_cli.render.volumes import _list_notable_operations
 from fairlead_controller.api.actions.forget_node import RECONNECT_GRACE_SECONDS
 from fairlead_controller.model.backups.volumes import VolumeRepository
 from fairlead_controller.plan.catalog import RESTIC_IMAGE
-from fairlead_controller.volumes import driver
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.execution import driver
 from fairlead_controller.volumes.manager import VolumeManager
-from fairlead_controller.volumes.placement import VolumePlacer
+from fairlead_controller.volumes.planning.placement import VolumePlacer
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.applications.api import FakeKubernetes
 from fairlead_testing.applications.objects import HOST, build_ingress, build_service, build_site, build_workload
 from fairlead_testing.applications.pods import build_pod, build_unscheduled_pod, crashing

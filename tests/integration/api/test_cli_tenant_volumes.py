@@ -15,9 +15,9 @@ from fairlead.api.v1 import volumes_pb2, volumes_pb2_grpc
 from fairlead_cli.commands import volume_changes
 from fairlead_controller.model.backups.volumes import Volume, VolumeAction
 from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
-from fairlead_controller.volumes import tenant_limits
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.objects import build_claim
+from fairlead_controller.volumes.cluster.objects import build_claim
+from fairlead_controller.volumes.planning import tenant_limits
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.tenant_world import (

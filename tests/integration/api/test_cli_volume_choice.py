@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from fairlead_controller.volumes import requests
-from fairlead_controller.volumes.catalog import VolumeCatalog
-from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.planning import requests
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog
 from fairlead_testing.controller.volume_world import BACKUP, DATA, World, resolve
 from fairlead_wire.errors import Invalid, Refused
 

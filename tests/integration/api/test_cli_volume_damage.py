@@ -4,7 +4,7 @@ import json
 from dataclasses import replace
 
 from fairlead_controller.model.backups.volumes import LostFiles
-from fairlead_controller.volumes.phases import PhaseRunner
+from fairlead_controller.volumes.execution.phases import PhaseRunner
 from fairlead_testing.controller.volume_world import BACKUP, DATA, World, resolve
 
 

@@ -14,9 +14,9 @@ from fairlead_controller.backups.objects.s3 import StoredObject
 from fairlead_controller.model.backups.s3_settings import S3Settings
 from fairlead_controller.model.backups.volumes import VolumeAction, VolumeOperation, VolumePhase, VolumeRepository
 from fairlead_controller.store.encryption import BackupKey
-from fairlead_controller.volumes.catalog import VolumeCatalog, get_repository_path
-from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.objects import parse_volumes
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.objects import parse_volumes
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog, get_repository_path
 from fairlead_controller.web.pages import PageRequest, Pages
 from fairlead_testing.controller.restore_agent import run_restorable_cluster
 from fairlead_testing.controller.volume_world import BACKUP, resolve

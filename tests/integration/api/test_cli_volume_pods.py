@@ -7,7 +7,7 @@ import json
 import pytest
 
 from fairlead_cli.commands import volume_pods
-from fairlead_controller.volumes.objects import parse_readiness
+from fairlead_controller.volumes.cluster.objects import parse_readiness
 from fairlead_testing.controller.tenant_world import FAULT, TenantWorld
 from fairlead_wire.errors import Refused, Unreachable
 

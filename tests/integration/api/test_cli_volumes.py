@@ -16,7 +16,7 @@ from fairlead_controller.model.backups.volumes import (
     Volume,
 )
 from fairlead_controller.model.node_impact import NodeImpact, StrandedVolume
-from fairlead_controller.volumes.catalog import derive_password
+from fairlead_controller.volumes.repositories.catalog import derive_password
 from fairlead_testing.controller.api_server import ThreadedServer
 from fairlead_testing.controller.cli_runner import Run
 from fairlead_testing.controller.restore_agent import SNAPSHOT

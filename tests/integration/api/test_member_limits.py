@@ -32,7 +32,7 @@ from fairlead.client.duplex import Duplex
 from fairlead_controller.api import interceptor, member_limits
 from fairlead_controller.api.actions import verify_image
 from fairlead_controller.grpc_server import values
-from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
 from fairlead_testing.applications.agent import run_application_agent
 from fairlead_testing.applications.api import FakeKubernetes
 from fairlead_testing.controller.api_server import open_user_channel

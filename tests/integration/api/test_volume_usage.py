@@ -16,8 +16,9 @@ from fairlead_controller.model.operation import OperationKind
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.model.tenant_spec import Tenant
 from fairlead_controller.plan.status import volume_usage
-from fairlead_controller.volumes import survey, usage
-from fairlead_controller.volumes.cluster_access import ClusterAccess
+from fairlead_controller.volumes.cluster import usage
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.execution import survey
 from fairlead_controller.volumes.manager import VolumeManager
 from fairlead_testing.controller.fake_agent import FakeAgent
 from fairlead_testing.controller.volume_world import resolve

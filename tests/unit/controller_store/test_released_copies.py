@@ -7,7 +7,7 @@ import pytest
 
 from fairlead_controller.backups.objects.store import read_bytes
 from fairlead_controller.model.backups.volumes import VolumePhase
-from fairlead_controller.volumes.catalog import RECORD_NAME, get_repository_path
+from fairlead_controller.volumes.repositories.catalog import RECORD_NAME, get_repository_path
 from fairlead_testing.released import each_release_with, has_every_value
 from fairlead_testing.released_copies import CLUSTER, open_released_copies
 

@@ -41,7 +41,7 @@ SINGLE_ADDON_USERS = {
     "offline/validation.py": {"acme"},
     "spec/firewall_rules.py": {"ingress"},
     "offline/traffic.py": {"ingress"},
-    "volumes/survey.py": {"LOCAL_STORAGE", "SHARED_STORAGE"},
+    "volumes/execution/survey.py": {"LOCAL_STORAGE", "SHARED_STORAGE"},
 }
 """The files that import one add-on's module or name. Prefer a field in `AddonDefinition` to a new entry."""
 IMPORT = re.compile(r"^from fairlead_controller\.\S*\baddons\b(\S*) import (\([^)]*\)|.*)", re.MULTILINE)

@@ -15,8 +15,8 @@ from fairlead_controller.plan.operations.copy_space import list_surplus_copies
 from fairlead_controller.plan.operations.volume_recovery import choose_recovery
 from fairlead_controller.plan.status.volume_copy_health import assess_copies
 from fairlead_controller.plan.status.volumes_at_risk import list_volumes_at_risk
-from fairlead_controller.volumes.requests import VolumePlanner
-from fairlead_controller.volumes.tenant_scope import TenantVolumes
+from fairlead_controller.volumes.planning.requests import VolumePlanner
+from fairlead_controller.volumes.planning.tenant_scope import TenantVolumes
 from fairlead_testing.planner.world import build_cluster
 from fairlead_wire.protocol.projects import MANAGER, MANAGER_LABEL, CopyPurpose
 

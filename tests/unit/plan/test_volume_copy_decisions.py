@@ -18,8 +18,8 @@ from fairlead_controller.plan.operations.copy_placement import (
 )
 from fairlead_controller.plan.operations.copy_space import list_surplus_copies
 from fairlead_controller.plan.status.volume_copy_health import assess_copies
-from fairlead_controller.volumes.cluster_access import ClusterAccess
-from fairlead_controller.volumes.confirmation import choose_undone
+from fairlead_controller.volumes.cluster.cluster_access import ClusterAccess
+from fairlead_controller.volumes.planning.confirmation import choose_undone
 from fairlead_testing.planner.world import build_cluster
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason

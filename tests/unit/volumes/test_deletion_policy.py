@@ -13,10 +13,10 @@ from fairlead_controller.model.backups.volumes import (
     VolumeInventory,
     VolumeRepository,
 )
-from fairlead_controller.volumes.catalog import VolumeCatalog, get_repository_path
-from fairlead_controller.volumes.damage import list_repository_paths
 from fairlead_controller.volumes.deletion import RepositoryDeleter
-from fairlead_controller.volumes.deletion_policy import DeletionPolicy, check_not_in_use
+from fairlead_controller.volumes.expiry.deletion_policy import DeletionPolicy, check_not_in_use
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog, get_repository_path
+from fairlead_controller.volumes.repositories.damage import list_repository_paths
 from fairlead_testing.simulation.volumes.restic import MemoryBucket
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason

@@ -6,8 +6,8 @@ import pytest
 
 from fairlead.agent.v1.volumes_pb2 import VolumeResult
 from fairlead_controller.model.backups.volumes import Volume
-from fairlead_controller.volumes.consistency import Freeze, FreezeLimit, run_commands
-from fairlead_controller.volumes.objects import VolumeUser
+from fairlead_controller.volumes.capture.consistency import Freeze, FreezeLimit, run_commands
+from fairlead_controller.volumes.cluster.objects import VolumeUser
 from fairlead_wire.errors import Refused, Unreachable
 
 VOLUME = Volume("shop/data", "pvc-1", "lab-1", "/srv/pvc-1")

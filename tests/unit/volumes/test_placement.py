@@ -17,9 +17,9 @@ from fairlead_controller.model.backups.volumes import (
     VolumePhase,
     VolumeRepository,
 )
-from fairlead_controller.volumes.expected_pods import list_application_pods
-from fairlead_controller.volumes.objects import parse_pod_claims
-from fairlead_controller.volumes.placement import VolumePlacer
+from fairlead_controller.volumes.cluster.objects import parse_pod_claims
+from fairlead_controller.volumes.planning.expected_pods import list_application_pods
+from fairlead_controller.volumes.planning.placement import VolumePlacer
 from fairlead_wire.errors import Refused, Unreachable
 from fairlead_wire.reasons import Reason
 

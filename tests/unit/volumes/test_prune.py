@@ -6,8 +6,8 @@ import pytest
 
 from fairlead_controller.fleet_state.disk_reserve import DiskReserve
 from fairlead_controller.model.backups.volumes import BackupMethod, Volume, VolumeBackup, VolumeRepository
-from fairlead_controller.volumes import prune
-from fairlead_controller.volumes.prune_cache import CacheFull
+from fairlead_controller.volumes.repositories import prune
+from fairlead_controller.volumes.repositories.prune_cache import CacheFull
 from fairlead_testing.simulation.volumes.restic import MemoryBucket
 from fairlead_wire.errors import Refused
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from fairlead_controller.fleet_state.disk_reserve import DiskReserve
-from fairlead_controller.volumes.prune_cache import CacheFull, PruneCache, open_cache
+from fairlead_controller.volumes.repositories.prune_cache import CacheFull, PruneCache, open_cache
 
 NO_RESERVE = Mock(spec=DiskReserve, compute_bytes=lambda total: 0)
 

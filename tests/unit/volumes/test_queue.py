@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from fairlead_controller.model.backups.volumes import Volume, VolumeAction, VolumeOperation, VolumePhase
-from fairlead_controller.volumes.queue import OVERTAKE_SECONDS, VolumeQueue
+from fairlead_controller.volumes.execution.queue import OVERTAKE_SECONDS, VolumeQueue
 from fairlead_testing.virtual_time import run_virtual
 
 DAY = 86_400

@@ -10,9 +10,9 @@ import pytest
 
 from fairlead.agent.v1.volumes_pb2 import VolumeResult
 from fairlead_controller.model.backups.volumes import BackupMethod, Volume, VolumeBackup, VolumeRepository
-from fairlead_controller.volumes import cleanup
-from fairlead_controller.volumes.catalog import VolumeCatalog, get_repository_path
-from fairlead_controller.volumes.repository import SOME_FILES_UNREADABLE, PassOptions, ResticRepository
+from fairlead_controller.volumes.expiry import cleanup
+from fairlead_controller.volumes.repositories.catalog import VolumeCatalog, get_repository_path
+from fairlead_controller.volumes.repositories.repository import SOME_FILES_UNREADABLE, PassOptions, ResticRepository
 from fairlead_testing.simulation.volumes.restic import MemoryBucket
 from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.facts import Capability

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from fairlead_controller.backups.objects.s3 import StoredObject
-from fairlead_controller.volumes.rest_server import Draft, Grant, RestConnection
+from fairlead_controller.volumes.repositories.rest_server import Draft, Grant, RestConnection
 from fairlead_testing.simulation.volumes.restic import MemoryBucket
 from fairlead_wire.errors import Refused
 

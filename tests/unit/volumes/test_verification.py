@@ -14,10 +14,11 @@ from fairlead_controller.backups.objects.s3 import StoredObject
 from fairlead_controller.model.backups.volumes import BackupMethod, Volume, VolumeBackup, VolumeRepository
 from fairlead_controller.model.spec_sections.backups import VolumeBackupSettings
 from fairlead_controller.plan.operations.volume_retention import list_expired_backups
-from fairlead_controller.volumes import cleanup, prune, repository
-from fairlead_controller.volumes.catalog import RECORD_NAME, VolumeCatalog
-from fairlead_controller.volumes.read_back import Listing
-from fairlead_controller.volumes.rest_server import RestConnection
+from fairlead_controller.volumes.expiry import cleanup
+from fairlead_controller.volumes.repositories import prune, repository
+from fairlead_controller.volumes.repositories.catalog import RECORD_NAME, VolumeCatalog
+from fairlead_controller.volumes.repositories.read_back import Listing
+from fairlead_controller.volumes.repositories.rest_server import RestConnection
 from fairlead_testing.simulation.volumes.restic import MemoryBucket
 from fairlead_wire.errors import Refused
 from fairlead_wire.reasons import Reason

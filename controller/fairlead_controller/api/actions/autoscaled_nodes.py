@@ -14,7 +14,7 @@ from fairlead_controller.api.dependencies import ApiDependencies
 from fairlead_controller.model.node import Node, NodeRole
 from fairlead_controller.plan.placement.vanished_nodes import GRACE_SECONDS, select_vanished
 from fairlead_controller.store.port import Repositories
-from fairlead_controller.volumes.drill import is_drill
+from fairlead_controller.volumes.cluster.drill import is_drill
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.kubernetes.object_fields import get_list
 from fairlead_wire.security.identity import Principal, Role

@@ -42,16 +42,24 @@ from fairlead_controller.model.cluster_state import Cluster
 from fairlead_controller.plan.operations.copy_placement import get_copy_schedule, has_disabled_copies, wants_copies
 from fairlead_controller.plan.operations.volume_groups import find_partner_operation, list_group
 from fairlead_controller.plan.operations.volumes import UNSTOPPABLE_PHASES
-from fairlead_controller.volumes.catalog import RECORD_NAME, derive_password
-from fairlead_controller.volumes.confirmation import choose_undone, find_confirmed_with_partner, list_confirmed_together
-from fairlead_controller.volumes.coverage import describe_unsupported, find_schedule_gap
-from fairlead_controller.volumes.driver import TOPIC
-from fairlead_controller.volumes.missing import describe_shrunk_volumes, describe_unused_backups, plan_missing
-from fairlead_controller.volumes.requests import Group, VolumePlanner
-from fairlead_controller.volumes.risks import list_warnings
-from fairlead_controller.volumes.tenant_errors import ClaimRefused, rewrite_error
-from fairlead_controller.volumes.tenant_limits import RELEASE_PURPOSES, check_backup_fits, check_backup_quota
-from fairlead_controller.volumes.tenant_scope import TenantVolumes
+from fairlead_controller.volumes.cluster.coverage import describe_unsupported, find_schedule_gap
+from fairlead_controller.volumes.cluster.tenant_errors import ClaimRefused, rewrite_error
+from fairlead_controller.volumes.execution.driver import TOPIC
+from fairlead_controller.volumes.planning.confirmation import (
+    choose_undone,
+    find_confirmed_with_partner,
+    list_confirmed_together,
+)
+from fairlead_controller.volumes.planning.missing_volumes import (
+    describe_shrunk_volumes,
+    describe_unused_backups,
+    plan_missing,
+)
+from fairlead_controller.volumes.planning.preview_warnings import list_warnings
+from fairlead_controller.volumes.planning.requests import Group, VolumePlanner
+from fairlead_controller.volumes.planning.tenant_limits import RELEASE_PURPOSES, check_backup_fits, check_backup_quota
+from fairlead_controller.volumes.planning.tenant_scope import TenantVolumes
+from fairlead_controller.volumes.repositories.catalog import RECORD_NAME, derive_password
 from fairlead_wire.errors import Denied, FairleadError, Invalid, Missing, Refused
 from fairlead_wire.protocol.projects import CopyPurpose
 from fairlead_wire.reasons import Reason

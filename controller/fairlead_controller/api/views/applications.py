@@ -13,7 +13,7 @@ from fairlead_controller.model.backups.snapshot import CopyLocation
 from fairlead_controller.model.disk_usage import ControllerBackup
 from fairlead_controller.plan.status.facts import ClusterFacts
 from fairlead_controller.plan.status.volume_copy_health import CopyHealth
-from fairlead_controller.volumes.survey import may_have_volumes
+from fairlead_controller.volumes.execution.survey import may_have_volumes
 from fairlead_wire.applications.messages import build_summary_message
 
 MAX_LISTED_COPIES = 100

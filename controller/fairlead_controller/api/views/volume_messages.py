@@ -17,8 +17,8 @@ from fairlead_controller.model.backups.volumes import (
     get_holder,
 )
 from fairlead_controller.plan.operations.volume_recovery import choose_recovery, select_surviving
-from fairlead_controller.volumes.attempts import Attempt
-from fairlead_controller.volumes.tenant_errors import ASK_ADMIN
+from fairlead_controller.volumes.cluster.tenant_errors import ASK_ADMIN
+from fairlead_controller.volumes.execution.attempts import Attempt
 from fairlead_wire.protocol.volumes import get_copy_path
 
 _MEMBER_DESCRIPTIONS: Mapping[str, str] = {

@@ -13,7 +13,7 @@ from fairlead_controller.plan.operations.volumes import get_volume_schedule
 from fairlead_controller.plan.status.volume_copy_health import assess_copies
 from fairlead_controller.plan.status.volume_health import VolumeStatus, assess_volumes
 from fairlead_controller.store.port import Repositories
-from fairlead_controller.volumes.drill import is_drill
+from fairlead_controller.volumes.cluster.drill import is_drill
 
 
 async def load_volume_status(deps: ApiDependencies, cluster: Cluster) -> VolumeStatus:

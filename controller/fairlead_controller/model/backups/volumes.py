@@ -159,7 +159,7 @@ class VolumeBackup:
     is_follow_up: bool = False
     """Whether a member caused the backup without requesting it. It then replaces no manual backup either."""
     signature: str = ""
-    """For a copy: a digest of the volume's inodes and timestamps from just before. See `volumes.unchanged`.
+    """For a copy: a digest of the volume's inodes and timestamps from just before. See `volumes.capture.unchanged`.
 
     The final copy of a deleted volume has the name of its directory instead.
     """

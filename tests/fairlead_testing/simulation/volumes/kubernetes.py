@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fairlead_controller.model.backups.volumes import Volume
-from fairlead_controller.volumes.objects import build_claim, build_volume
+from fairlead_controller.volumes.cluster.objects import build_claim, build_volume
 
 CLAIM, VOLUME_NAME = "default/data", "pvc-00000000-0000-4000-8000-000000000001"
 LOG_CLAIM, LOG_NAME = "default/log", "pvc-00000000-0000-4000-8000-000000000002"

@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 from fairlead.agent.v1.volumes_pb2 import RunRestic, VolumeResult
 from fairlead_controller.backups.objects.store import read_bytes, write_bytes
 from fairlead_controller.backups.storages import NodeBucket
-from fairlead_controller.volumes.rest_server import Grant
+from fairlead_controller.volumes.repositories.rest_server import Grant
 from fairlead_testing.simulation.controller import SimulatedController
 from fairlead_testing.simulation.restore.node import EtcdNode
 from fairlead_wire.errors import FairleadError, Missing, Refused

@@ -13,8 +13,8 @@ from fairlead.api.v1.nodes_pb2_grpc import NodeServiceStub
 from fairlead.api.v1.volumes_pb2_grpc import VolumeServiceStub
 from fairlead_controller.model.backups.volumes import VolumeOperation, VolumePhase
 from fairlead_controller.volumes.manager import VolumeManager
-from fairlead_controller.volumes.missing import plan_missing
-from fairlead_controller.volumes.requests import Group, VolumePlanner
+from fairlead_controller.volumes.planning.missing_volumes import plan_missing
+from fairlead_controller.volumes.planning.requests import Group, VolumePlanner
 from fairlead_testing.simulation.database import TableStore
 from fairlead_testing.simulation.mixed.scenario import MixedScenario
 from fairlead_testing.simulation.restore.scenario import CLUSTER_NAME

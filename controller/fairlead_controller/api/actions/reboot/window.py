@@ -34,7 +34,7 @@ from fairlead_controller.plan.operations import reboot_window
 from fairlead_controller.plan.operations.conflicts import Request
 from fairlead_controller.plan.operations.reboot import check_no_running_reboot
 from fairlead_controller.store.port import Repositories
-from fairlead_controller.volumes.drill import is_drill
+from fairlead_controller.volumes.cluster.drill import is_drill
 from fairlead_wire.errors import FairleadError
 from fairlead_wire.security.identity import Principal, Role
 

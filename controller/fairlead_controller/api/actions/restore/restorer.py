@@ -36,7 +36,7 @@ from fairlead_controller.model.operation import Operation, OperationKind, Operat
 from fairlead_controller.model.phased_operation import PhasedOperation
 from fairlead_controller.plan.operations import lifecycle
 from fairlead_controller.plan.operations.restore import progress, restore_members, restore_requests, restore_versions
-from fairlead_controller.volumes.drill import is_drill
+from fairlead_controller.volumes.cluster.drill import is_drill
 from fairlead_wire.errors import Invalid, Missing, Refused
 from fairlead_wire.images.tenant_names import TENANT_DOMAIN
 from fairlead_wire.reasons import Reason

@@ -1,0 +1,1 @@
+"""Stores the contents of running volumes consistently, at one instant."""

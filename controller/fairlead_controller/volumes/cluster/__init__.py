@@ -1,0 +1,1 @@
+"""Reaches one cluster's Kubernetes objects and disks through its agents."""

@@ -1,0 +1,1 @@
+"""Deletes the backups and copies that are no longer needed."""
