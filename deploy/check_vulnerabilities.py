@@ -23,7 +23,8 @@ from typing import Any, NamedTuple
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.go import build, pins, release_pins, toolchain
 from fairlead_cli.builder.kubernetes_releases import strip_release_suffix
-from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 
 ROOT = Path(__file__).resolve().parents[1]

@@ -48,9 +48,9 @@ jobs:
         run: |
           version=${GITHUB_REF_NAME#v}
           kubernetes_versions=$(.venv/bin/python -c '
-          from fairlead_cli.builder import recipe
+          from fairlead_cli.builder.recipe_loading import load_recipes
           from fairlead_cli.system.shipped_files import ROOT
-          print(*recipe.load_recipes(ROOT).releases)')
+          print(*load_recipes(ROOT).releases)')
           mkdir -p dist
           for kubernetes in $kubernetes_versions; do
             bundle=dist/fairlead-$version-kubernetes-$kubernetes-amd64.tar.gz

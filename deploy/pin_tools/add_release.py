@@ -21,7 +21,8 @@ from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.go import build, release_pins, toolchain
 from fairlead_cli.builder.go.release_pins import RunGo
 from fairlead_cli.builder.kubernetes_releases import ETCD, KUBERNETES, find_template_release, get_minor_version
-from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.system.shipped_files import ROOT

@@ -26,7 +26,7 @@ from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.toolchain import GoToolchain
 from fairlead_cli.builder.kubernetes_releases import KUBERNETES
 from fairlead_cli.builder.locks import use_cache
-from fairlead_cli.builder.recipe import RecipeCatalog
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
 from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool

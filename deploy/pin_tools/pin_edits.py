@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Mapping
 
 from fairlead_cli.builder.kubernetes_releases import ETCD, get_minor_version
-from fairlead_cli.builder.recipe import RecipeCatalog
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
 from fairlead_wire.errors import Invalid
 
 MAX_SUPERSEDED_PATCHES = 3

@@ -23,7 +23,9 @@ from pathlib import Path
 from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.go import build, pins
 from fairlead_cli.builder.kubernetes_releases import KUBERNETES, get_minor_version, strip_release_suffix
-from fairlead_cli.builder.recipe import Download, GoBinary, RecipeCatalog, load_recipes
+from fairlead_cli.builder.recipe import Download, GoBinary
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.upstream.download import fetch_checksum
 from fairlead_cli.builder.upstream.locations import read_locations
 from fairlead_cli.builder.upstream.publication import select_published_patches

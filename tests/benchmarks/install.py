@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 
 from benchmarks.support.measurement import Measurement
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.bundle.docker_archive import write_images
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.lab.names import Lab

@@ -29,7 +29,8 @@ from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry, use_cache
 from fairlead_cli.builder.parallel import BuildRun
 from fairlead_cli.builder.plan import ImageOrigin, PlannedImage, list_needed_binaries, plan_builds
 from fairlead_cli.builder.provenance import Provenance, read_provenance
-from fairlead_cli.builder.recipe import GoBinary, load_recipes
+from fairlead_cli.builder.recipe import GoBinary
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.upstream.locations import is_registry_reachable, read_locations
 from fairlead_cli.builder.variant import (
     BuildVariant,

@@ -8,7 +8,9 @@ from pathlib import Path
 from fairlead_cli.builder import python_files
 from fairlead_cli.builder.cache import BuildCache, build_changed_sources_error, compute_key, compute_tree_digest
 from fairlead_cli.builder.go import build
-from fairlead_cli.builder.recipe import Download, Recipe, RecipeCatalog, load_recipes
+from fairlead_cli.builder.recipe import Download, Recipe
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.variant import BuildVariant, detect_architecture
 from fairlead_cli.system.shipped_files import find_package_dirs
 

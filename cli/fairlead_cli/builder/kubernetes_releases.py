@@ -11,10 +11,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from fairlead_cli.builder.recipe import GoModule, Recipe
+from fairlead_cli.builder.recipe import GoModule, Recipe
 
 KUBERNETES = "kubernetes"  # the Go module that has a variant for each release
 ETCD = "etcd"  # the Go module and recipe that can have a variant for each minor version

@@ -7,9 +7,11 @@ names. Its Go module is marked with `unpinned_release`, and gets its dependency 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fairlead_cli.builder.kubernetes_releases import strip_release_suffix
+from fairlead_cli.builder.recipe import GoModule, Recipe
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
 from fairlead_wire.images.versions import (
     IMAGE_TEMPLATES,
     PROGRAMS,
@@ -19,9 +21,6 @@ from fairlead_wire.images.versions import (
     list_image_programs,
     validate_versions,
 )
-
-if TYPE_CHECKING:
-    from fairlead_cli.builder.recipe import GoModule, Recipe, RecipeCatalog
 
 VERSION_PLACEHOLDER = "{version}"
 Table = dict[str, Any]

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 from fairlead_cli.builder.kubernetes_releases import strip_release_suffix
-from fairlead_cli.builder.recipe import Download, GoBinary, RecipeCatalog
+from fairlead_cli.builder.recipe import Download, GoBinary
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
 from fairlead_cli.images.errors import ImageError
 from fairlead_wire.errors import Invalid
 from fairlead_wire.images.platforms import SUPPORTED_PLATFORMS, get_architecture, normalize_platform

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from fairlead_cli.builder.kubernetes_releases import KUBERNETES, get_minor_version
-from fairlead_cli.builder.recipe import RecipeCatalog
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
 from fairlead_cli.builder.upstream.unverified import list_unverified
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_wire.errors import Invalid

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from fairlead_cli.builder.builder import ImageBuilder
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle import atomic_output, kubernetes_release, render, selection
 from fairlead_cli.bundle import create as bundle_create

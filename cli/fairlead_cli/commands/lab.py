@@ -14,7 +14,7 @@ import typer
 from fairlead_cli.bringup.processes import StepError
 from fairlead_cli.bringup.progress import build_summary_table, outcomes_to_plain, run_with_display
 from fairlead_cli.bringup.steps import SetupStep, StepOutcome
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.bundle.kubernetes_release import CONTAINERD
 from fairlead_cli.commands.images import cache
 from fairlead_cli.framework.options import create_group_app, format_examples

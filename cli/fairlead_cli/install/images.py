@@ -19,7 +19,7 @@ from fairlead_cli.bringup.steps import ReportStatus
 from fairlead_cli.builder.estimate import BuildCost, estimate_cost
 from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
 from fairlead_cli.builder.python_files import list_package_files
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.variant import BuildVariant, ImageSource
 from fairlead_cli.bundle.build_comparison import is_outdated
 from fairlead_cli.bundle.docker_archive import stream_images

@@ -18,7 +18,8 @@ from fairlead.api.v1 import nodes_pb2
 from fairlead_cli.bringup.kubectl import find_kubectl, install_kubectl
 from fairlead_cli.bringup.processes import StepError, try_command
 from fairlead_cli.bringup.steps import ReportStatus
-from fairlead_cli.builder.recipe import Download, load_recipes
+from fairlead_cli.builder.recipe import Download
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.upstream.download import download_programs
 from fairlead_cli.builder.upstream.locations import read_locations
 from fairlead_cli.bundle.selection import get_local_platform

@@ -19,7 +19,7 @@ from fairlead_cli.builder.assembly import BUILD_BASE_REPOSITORY
 from fairlead_cli.builder.cache import KEY_PATTERN, BuildCache
 from fairlead_cli.builder.go.toolchain import CACHE_DIRECTORIES
 from fairlead_cli.builder.locks import WHOLE_CACHE, lock_entry
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.lock import lock_lab
 from fairlead_cli.lab.names import Lab

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from importlib.metadata import version
 
 from fairlead.api.v1 import clusters_pb2, fleet_pb2
-from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.bundle.build_comparison import find_rebuilds
 from fairlead_cli.bundle.document import BundleDocument
 from fairlead_cli.bundle.kubernetes_release import FAIRLEAD_IMAGES

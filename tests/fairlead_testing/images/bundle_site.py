@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from importlib.metadata import version
 
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.bundle import create
 from fairlead_cli.bundle.contents import assemble_bundle
 from fairlead_cli.bundle.kubernetes_release import STANDARD_IMAGES

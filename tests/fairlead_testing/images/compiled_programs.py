@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fairlead_cli.builder.plan import list_needed_binaries, plan_builds
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.lab.images.image_source import AGENT_IMAGES, HOST_IMAGES
 from fairlead_cli.lab.images.selection import select_images

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fairlead_cli.bringup.wait import wait_until
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.lab import down, product_cli, ssh_servers
 from fairlead_cli.lab.host import docker
 from fairlead_cli.lab.names import Lab

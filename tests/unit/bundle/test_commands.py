@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from fairlead_cli import main
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.images import archive
 from fairlead_cli.system.shipped_files import ROOT

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.install.images import choose_images
 from fairlead_cli.main import main
 from fairlead_cli.system.shipped_files import ROOT, SPEC

@@ -13,7 +13,7 @@ import pytest
 from fairlead_cli import main
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.provenance import Provenance, Source
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.bundle import kubernetes_release, selection
 from fairlead_cli.bundle.reader import open_bundle
 from fairlead_cli.images import archive

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle import kubernetes_release
 from fairlead_cli.bundle.projects import PROJECTS

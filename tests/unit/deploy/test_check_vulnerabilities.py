@@ -8,7 +8,7 @@ import tomllib
 import check_vulnerabilities
 from check_vulnerabilities import Finding, find_imported, is_excepted
 
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.system.shipped_files import ROOT
 
 

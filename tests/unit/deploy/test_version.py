@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.builder import recipe
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_controller.api.dependencies import get_agent_image
 
@@ -32,14 +32,14 @@ def test_installed_version_matches_pyproject() -> None:
 
 
 def test_join_command_uses_the_agent_image_that_is_built() -> None:
-    assert recipe.load_recipes(ROOT).recipes["agent"].images == (get_agent_image(),)
+    assert load_recipes(ROOT).recipes["agent"].images == (get_agent_image(),)
 
 
 def test_new_version_changes_only_the_agent_and_controller_tags(tmp_path: Path) -> None:
     """Component tags are part of task hashes, so a new tag would replace running containers."""
     shutil.copytree(ROOT / RECIPES, tmp_path / RECIPES)
     (tmp_path / "pyproject.toml").write_text('[project]\nversion = "9.8.7"\n')
-    current, bumped = recipe.load_recipes(ROOT).recipes, recipe.load_recipes(tmp_path).recipes
+    current, bumped = load_recipes(ROOT).recipes, load_recipes(tmp_path).recipes
     changed = {name: bumped[name].images for name in current if bumped[name] != current[name]}
     assert changed == {"agent": ("fairlead/agent:9.8.7",), "controller": ("fairlead/controller:9.8.7",)}
 

@@ -18,7 +18,8 @@ from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.pins import read_requirements
 from fairlead_cli.builder.go.release_pins import RunGo
 from fairlead_cli.builder.go.toolchain import GoToolchain
-from fairlead_cli.builder.recipe import RecipeCatalog, load_recipes
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.system.shipped_files import RECIPES, ROOT

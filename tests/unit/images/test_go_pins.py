@@ -12,7 +12,7 @@ import pytest
 from fairlead_cli.builder.go import pins as go_pins
 from fairlead_cli.builder.go import toolchain
 from fairlead_cli.builder.kubernetes_releases import KUBERNETES, strip_release_suffix
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.system.shipped_files import ROOT
 
 CATALOG = load_recipes(ROOT)

@@ -12,7 +12,7 @@ import pytest
 from pin_tools import option_schemas
 from pin_tools.option_schemas import parse_feature_gates, parse_flags
 
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.images import archive
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress

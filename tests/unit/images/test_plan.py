@@ -6,7 +6,7 @@ import pytest
 
 from fairlead_cli.builder.go.pins import read_requirements
 from fairlead_cli.builder.plan import plan_builds
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle.kubernetes_release import list_kubernetes_release_recipes
 from fairlead_cli.system.shipped_files import ROOT

@@ -16,7 +16,7 @@ from fairlead_cli.builder.cache_keys import CacheKeys
 from fairlead_cli.builder.go import build
 from fairlead_cli.builder.go.pins import read_requirements
 from fairlead_cli.builder.go.toolchain import GoToolchain
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.variant import BuildVariant
 from fairlead_cli.bundle.kubernetes_release import list_caveats
 from fairlead_cli.bundle.selection import parse_versions

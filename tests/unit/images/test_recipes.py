@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from fairlead_cli.builder import recipe
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.system.shipped_files import RECIPES, ROOT
 from fairlead_controller.plan.catalog import REGISTRY_IMAGE, RESTIC_IMAGE
 from fairlead_wire.errors import Invalid
@@ -36,8 +37,8 @@ STATIC_RECIPE = 'images = ["a/b:1"]\nkind = "static"\nentrypoint = ["/b"]\n'
 
 
 @pytest.fixture(scope="module")
-def shipped() -> recipe.RecipeCatalog:
-    return recipe.load_recipes(ROOT)
+def shipped() -> RecipeCatalog:
+    return load_recipes(ROOT)
 
 
 def write_recipes(directory: Path, **files: str) -> Path:
@@ -50,26 +51,26 @@ def write_recipes(directory: Path, **files: str) -> Path:
 
 
 @pytest.mark.parametrize("image", REQUIRED_IMAGES)
-def test_every_image_that_a_cluster_or_the_lab_runs_has_a_recipe(shipped: recipe.RecipeCatalog, image: str) -> None:
+def test_every_image_that_a_cluster_or_the_lab_runs_has_a_recipe(shipped: RecipeCatalog, image: str) -> None:
     assert image in shipped.recipes[shipped.resolve_name(image)].images
 
 
-def test_an_image_is_found_by_the_short_name_that_docker_shows(shipped: recipe.RecipeCatalog) -> None:
+def test_an_image_is_found_by_the_short_name_that_docker_shows(shipped: RecipeCatalog) -> None:
     assert shipped.resolve_name("nginx:latest") == "nginx"
     assert shipped.resolve_name("docker.io/fairlead/registry:3.1.2") == "registry"
 
 
-def test_images_outside_the_releases_match_their_recipes(shipped: recipe.RecipeCatalog) -> None:
+def test_images_outside_the_releases_match_their_recipes(shipped: RecipeCatalog) -> None:
     assert normalize_reference(shipped.recipes["registry"].images[0]) == REGISTRY_IMAGE
     assert normalize_reference(shipped.recipes["restic"].images[0]) == RESTIC_IMAGE
 
 
-def test_unknown_image_error_lists_valid_names(shipped: recipe.RecipeCatalog) -> None:
+def test_unknown_image_error_lists_valid_names(shipped: RecipeCatalog) -> None:
     with pytest.raises(Invalid, match=r"`ngimx`.*kube-proxy.*nginx"):
         shipped.resolve_name("ngimx")
 
 
-def test_each_dockerfile_uses_base_named_in_recipe(shipped: recipe.RecipeCatalog) -> None:
+def test_each_dockerfile_uses_base_named_in_recipe(shipped: RecipeCatalog) -> None:
     for name, entry in shipped.recipes.items():
         if entry.kind == "dockerfile":
             text = (shipped.get_recipe_dir(name) / "Dockerfile").read_text(encoding="utf-8")
@@ -78,11 +79,11 @@ def test_each_dockerfile_uses_base_named_in_recipe(shipped: recipe.RecipeCatalog
             assert from_line == f"FROM {to_familiar_name(base)}", name
 
 
-def test_kubectl_comes_from_the_kubernetes_module(shipped: recipe.RecipeCatalog) -> None:
+def test_kubectl_comes_from_the_kubernetes_module(shipped: RecipeCatalog) -> None:
     assert shipped.find_module_for_binary("kubectl") == "kubernetes"
 
 
-def test_every_go_program_is_a_tool_of_its_pinned_module(shipped: recipe.RecipeCatalog) -> None:
+def test_every_go_program_is_a_tool_of_its_pinned_module(shipped: RecipeCatalog) -> None:
     for name, module in shipped.modules.items():
         directory = shipped.get_module_dir(name)
         pins = directory / module.pins
@@ -92,7 +93,7 @@ def test_every_go_program_is_a_tool_of_its_pinned_module(shipped: recipe.RecipeC
             assert package in pinned
 
 
-def test_each_release_has_own_modules_and_version(shipped: recipe.RecipeCatalog) -> None:
+def test_each_release_has_own_modules_and_version(shipped: RecipeCatalog) -> None:
     for release in shipped.releases:
         name = shipped.resolve_for_release("kubernetes", release)
         module, directory = shipped.modules[name], shipped.get_module_dir(name)
@@ -114,7 +115,7 @@ def test_all_recipe_errors_are_reported_together(tmp_path: Path) -> None:
         fileless=STATIC_RECIPE + '[files]\n"/etc/b" = "absent"\n',
     )
     with pytest.raises(Invalid) as caught:
-        recipe.load_recipes(checkout)
+        load_recipes(checkout)
     problems = "\n".join(map(str, caught.value.problems))
     for part in ("untagged", "have a tag", "colour", "broken/", "`nowhere`", "named `b`", "`absent`"):
         assert part in problems
@@ -133,16 +134,16 @@ def test_all_recipe_errors_are_reported_together(tmp_path: Path) -> None:
 )
 def test_a_recipe_that_lacks_what_its_kind_needs_is_refused(tmp_path: Path, text: str, complaint: str) -> None:
     with pytest.raises(Invalid) as caught:
-        recipe.load_recipes(write_recipes(tmp_path, one=text))
+        load_recipes(write_recipes(tmp_path, one=text))
     assert complaint in str(caught.value.problems)
 
 
 def test_missing_recipes_error_suggests_reinstall(tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="Reinstall"):
-        recipe.load_recipes(tmp_path)
+        load_recipes(tmp_path)
 
 
-def test_coredns_build_has_every_plugin_that_corefiles_use(shipped: recipe.RecipeCatalog) -> None:
+def test_coredns_build_has_every_plugin_that_corefiles_use(shipped: RecipeCatalog) -> None:
     corefiles = "".join(
         path.read_text(encoding="utf-8") for path in (ROOT / "tests/unit/plan/golden").rglob("Corefile")
     )
@@ -153,7 +154,7 @@ def test_coredns_build_has_every_plugin_that_corefiles_use(shipped: recipe.Recip
 
 def test_a_recipe_cannot_pull_an_own_image(tmp_path: Path) -> None:
     with pytest.raises(Invalid) as caught:
-        recipe.load_recipes(
+        load_recipes(
             write_recipes(tmp_path, one=STATIC_RECIPE.replace("a/b:1", "docker.io/fairlead/b:1") + "upstream = true\n")
         )
     assert "upstream" in str(caught.value.problems)

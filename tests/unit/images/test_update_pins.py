@@ -16,7 +16,7 @@ from pin_tools import add_release, pin_edits, update_pins
 
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.go import build, pins, toolchain
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.progress import StepReporter, ignore_progress
 from fairlead_cli.system.shipped_files import RECIPES, ROOT

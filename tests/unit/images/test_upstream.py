@@ -12,7 +12,7 @@ import pytest
 from fairlead_cli.builder.builder import ImageBuilder
 from fairlead_cli.builder.cache import BuildCache
 from fairlead_cli.builder.provenance import Provenance, Source
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.upstream.locations import REGISTRY_MIRROR_VARIABLE, is_registry_reachable, read_locations
 from fairlead_cli.builder.upstream.routes import list_repositories
 from fairlead_cli.builder.upstream.unverified import list_unverified

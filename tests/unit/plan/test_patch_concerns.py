@@ -5,7 +5,7 @@ from datetime import datetime
 
 import pytest
 
-from fairlead_cli.builder.recipe import load_recipes
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.system import shipped_files
 from fairlead_controller.model.notifications import PatchCheck
 from fairlead_controller.plan import catalog

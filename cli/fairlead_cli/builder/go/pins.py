@@ -21,7 +21,9 @@ from fairlead_cli.builder.cache import BuildCache, get_default_cache_root
 from fairlead_cli.builder.go import build, patch_pins, release_pins
 from fairlead_cli.builder.go import toolchain as go_toolchain
 from fairlead_cli.builder.kubernetes_releases import KUBERNETES
-from fairlead_cli.builder.recipe import GoModule, RecipeCatalog, load_recipes
+from fairlead_cli.builder.recipe import GoModule
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.images.errors import ImageError
 from fairlead_cli.images.process import run_tool
 from fairlead_cli.images.progress import StepReporter, ignore_progress

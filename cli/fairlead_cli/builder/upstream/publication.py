@@ -11,7 +11,9 @@ from http import HTTPStatus
 from urllib.error import HTTPError
 
 from fairlead_cli.builder.bounded_download import DownloadFailed, read_url
-from fairlead_cli.builder.recipe import Download, RecipeCatalog, UpstreamPins, load_recipes
+from fairlead_cli.builder.recipe import Download, UpstreamPins
+from fairlead_cli.builder.recipe_catalog import RecipeCatalog
+from fairlead_cli.builder.recipe_loading import load_recipes
 from fairlead_cli.builder.upstream.download import MAX_CHECKSUM_BYTES
 from fairlead_cli.builder.upstream.locations import (
     DOWNLOAD_MIRROR_VARIABLE,

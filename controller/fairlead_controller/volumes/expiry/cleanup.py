@@ -1,6 +1,6 @@
 """Removes expired data and the leftovers of failed attempts from the bucket, in the background.
 
-The records in the bucket say what is due (see `repositories.garbage`), so a cleanup needs no schedule, node or cluster. One
+The records in the bucket say what is due (see `garbage`), so a cleanup needs no schedule, node or cluster. One
 repository in S3 and one on a node are cleaned at a time, each under its lock. A repository with a running operation is
 skipped, because a retry reuses the uploads. A backup waits for a running cleanup. Any other operation interrupts it,
 which is safe at any point.
