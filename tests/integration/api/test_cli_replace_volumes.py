@@ -14,6 +14,7 @@ from fairlead_controller.model.node_impact import NodeImpact, StrandedVolume
 from fairlead_testing.controller.restore_agent import build_spec
 from fairlead_testing.controller.volume_world import DATA, World, resolve
 from fairlead_wire.errors import Refused, Unreachable
+from fairlead_wire.reasons import Reason
 
 REPLACE = ("node", "replace", "lab-2", "--with", "lab-4", "--no-wait")
 
@@ -57,6 +58,13 @@ def test_an_impossible_move_keeps_the_node(world, fairlead, monkeypatch):
     monkeypatch.setattr(volume_moves, "send_request", Mock(side_effect=Refused("not in cluster")))
     fairlead(*REPLACE, "-y").expect_error("not in cluster", "--no-move-volumes")
     assert not is_leaving(fairlead)
+
+
+def test_a_successor_outside_the_cluster_keeps_the_node_and_its_volumes(world, fairlead, monkeypatch):
+    refusal = Refused("not in cluster", "Run `volume restore --missing`.", reason=Reason.NODE_NOT_FOUND)
+    monkeypatch.setattr(volume_moves, "send_request", Mock(side_effect=refusal))
+    result = fairlead(*REPLACE, "-y")
+    assert ("volume move" in result.err, "--missing" in result.err, is_leaving(fairlead)) == (True, False, False)
 
 
 def test_a_skipped_handover_is_reported(world, fairlead):

@@ -15,6 +15,7 @@ from fairlead_cli.framework.volume_operations import follow_operations, send_req
 from fairlead_cli.render.console import print_err
 from fairlead_wire.display.formatting import get_short_name
 from fairlead_wire.errors import FairleadError
+from fairlead_wire.reasons import Reason
 
 
 @dataclass
@@ -41,6 +42,8 @@ class VolumeMoves:
             try:
                 change = send_request(self.run, request).change
             except FairleadError as error:
+                if error.reason == Reason.NODE_NOT_FOUND:  # The successor joins the cluster only afterward.
+                    error.next_step = "Select a worker with --with, or first run `fairlead volume move`."
                 error.next_step = f"{error.next_step} To leave the volumes, add --no-move-volumes.".lstrip()
                 raise
             request.validate_only = False
