@@ -169,10 +169,15 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         session.items = session.items[number - 1 :: count]
 
 
-def pytest_runtest_logreport() -> None:
-    """Report progress to `run_until_stalled` after each phase of a test. pytest loads this hook with `-p suites`."""
+def report_progress() -> None:
+    """Show `run_until_stalled` that the part does not hang."""
     if HEARTBEAT_FILE:
         os.utime(HEARTBEAT_FILE)
+
+
+def pytest_runtest_logreport() -> None:
+    """Report progress after each phase of a test. pytest loads this hook with `-p suites`."""
+    report_progress()
 
 
 def install_requirements(part: Part) -> bool:

@@ -22,6 +22,7 @@ from fairlead_cli.lab.names import Lab
 from fairlead_cli.system.shipped_files import POD, ROOT
 from fairlead_testing.lab.server_disks import DISK_MEBIBYTES, create_disk, remove_disk
 from fairlead_testing.lab.systemd_servers import create_servers, run_on_server
+from suites import report_progress
 
 PASSWORD = "it's a $ecret \\n"
 TIMEOUT_SECONDS = 1200
@@ -81,6 +82,7 @@ class Workstation:
                 process.kill()
         print(errors + ("" if is_quiet else output[-4000:]), end="", flush=True)
         assert process.returncode == code, errors or output
+        report_progress()  # One fixture can run several long commands.
         return output, errors
 
     def interrupt(self, line, text, number=signal.SIGKILL, when=lambda: True):
