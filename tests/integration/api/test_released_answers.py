@@ -36,6 +36,8 @@ FIRST_VERSIONS = {"fleet": (0, 1, 0), "control_plane": (0, 1, 0), "volumes": (0,
 """The first release that recorded each scenario. A scenario is named after its fixture."""
 FORMER_USAGE_ERRORS = {"plan"}
 """Commands that the releases rejected as incomplete, and that now have a default: ./cluster.yaml."""
+UPGRADE_STEPS = {"kubeconfig lab --out lab.kubeconfig": "kubeconfig lab --out lab.kubeconfig --static"}
+"""Commands that the changelog tells users to change, with their new form."""
 ID = "57b15d62ea132046c944f5e41dd2b26d04d5569dae72387b7ea5735e958afdd4"
 EVENT = {"Type": "container", "Action": "die", "Actor": {"ID": ID, "Attributes": {"name": "shop"}}, "time": 1767225600}
 DOCKER_RESPONSES: dict[str, Answer] = {
@@ -169,5 +171,5 @@ def test_released_commands_keep_exit_codes_and_json_keys(
         f"{command}: {change}"
         for command, released in release.read_yaml("answers.yaml")[scenario].items()
         if command not in FORMER_USAGE_ERRORS
-        for change in find_breaking_changes(released, describe_result(call, command))
+        for change in find_breaking_changes(released, describe_result(call, UPGRADE_STEPS.get(command, command)))
     ] == []
