@@ -37,7 +37,7 @@ FIRST_VERSIONS = {"fleet": (0, 1, 0), "control_plane": (0, 1, 0), "volumes": (0,
 FORMER_USAGE_ERRORS = {"plan"}
 """Commands that the releases rejected as incomplete, and that now have a default: ./cluster.yaml."""
 UPGRADE_STEPS = {"kubeconfig lab --out lab.kubeconfig": "kubeconfig lab --out lab.kubeconfig --static"}
-"""Commands that the changelog tells users to change, with their new form."""
+"""Commands with an upgrade step in the changelog, and their new form."""
 ID = "57b15d62ea132046c944f5e41dd2b26d04d5569dae72387b7ea5735e958afdd4"
 EVENT = {"Type": "container", "Action": "die", "Actor": {"ID": ID, "Attributes": {"name": "shop"}}, "time": 1767225600}
 DOCKER_RESPONSES: dict[str, Answer] = {
