@@ -22,7 +22,9 @@ from fairlead_cli.deploy.decisions.releases import CLAIM, DataImages, Observatio
 from fairlead_cli.deploy.session import Namespace
 from fairlead_cli.deploy.translation.inputs import Document
 from fairlead_cli.deploy.translation.objects import get_name
+from fairlead_wire.errors import Refused
 from fairlead_wire.protocol.projects import LOST_NODE_ANNOTATION, MARK_ANNOTATION, RESTORED_ANNOTATION
+from fairlead_wire.reasons import Reason
 
 
 @dataclass(frozen=True)
@@ -36,6 +38,16 @@ class Marker:
     def list_claims(self) -> list[Document]:
         """Return the present claims, except those whose data a restore has replaced since the observation."""
         return [item for item in self.namespace.list_objects(CLAIM) if not is_restored_since(item, self.observed)]
+
+    def require_same_data(self) -> None:
+        """Raise `Refused` if a restore has replaced a claim's data since the observation."""
+        if any(is_restored_since(item, self.observed) for item in self.namespace.list_objects(CLAIM)):
+            raise Refused(
+                f"A restore has replaced a volume of project {self.namespace.name} during this command. Its data may "
+                "be missing a migration.",
+                "Run the command again when the restore has finished.",
+                reason=Reason.PLAN_CHANGED,
+            )
 
     def mark(
         self, release: ProjectRelease, claims: Sequence[Document], stores: DataImages, jobs: Sequence[Document] = ()

@@ -177,7 +177,9 @@ class Releaser:
             self._report_failure(failure, Outcome())
             message = f"Nothing has changed, but {failure.service} is not ready: {failure.cause}."
             raise FairleadError(message, failure.fix, reason=Reason.RELEASE_FAILED) from None
-        Marker(self._namespace, self._history, observed).mark_current(current)
+        marker = Marker(self._namespace, self._history, observed)
+        marker.require_same_data()
+        marker.mark_current(current)
         sites = SiteChecker(self._namespace, read_statuses(self._namespace, list_sites(steps))).check(list_sites(steps))
         self._complete_release(current, sites, "unchanged", f"No changes. Release {current.number} is running.")
 

@@ -96,6 +96,7 @@ class Rollout:
                 "Run the command again.",
                 reason=Reason.PLAN_CHANGED,
             )
+        self._marker.require_same_data()
         self._history.begin(release)
         executor = self._create_executor(release, self._history.releases[-1])
         try:
@@ -116,6 +117,7 @@ class Rollout:
         if has_changed_data and claims:
             self._copies.copy_after_change(release.number)
         self._clean_up()
+        self._marker.require_same_data()
         return Outcome(executor.sites)
 
     def _read_earlier_statuses(self) -> Mapping[str, int]:

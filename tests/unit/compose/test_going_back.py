@@ -14,6 +14,7 @@ from fairlead_cli.deploy.waiting import Waiter
 from fairlead_testing.projects.cluster import Cluster
 from fairlead_testing.projects.user import HOST, SITE, User, depend_on, mount
 from fairlead_wire.errors import Missing
+from fairlead_wire.reasons import Reason
 
 
 @pytest.fixture
@@ -226,7 +227,7 @@ def test_deploy_that_waits_during_the_restore_does_not_hide_the_missing_migratio
 
     with monkeypatch.context() as patch:
         patch.setattr(Waiter, "wait", wait_and_lose_server)
-        assert user.deploy(build_shop(2)).error is None
+        assert user.deploy(build_shop(2)).error.reason == Reason.PLAN_CHANGED
     assert (user.fit().error, cluster.contents["db"]) == (None, ["shop:1", "shop:2"])
 
 

@@ -70,7 +70,7 @@ def fit_restored_projects(session: Session, outcome: RestoreOutcome) -> list[str
         except Unreachable:
             raise
         except FairleadError as error:
-            failures.append(f"Project {project} failed to start with its restored volumes. {error}")
+            failures.append(f"Project {project} may be missing a migration on its restored volumes. {error}")
     return failures
 
 
